@@ -10,16 +10,13 @@ from typing import Any
 from reference import Json
 
 MARK = "x-generated-from"
-# Types with a schema of their own. Any other type is written out where it is used.
-SAME_NAME = """Activity AuditEntry DeadLetter DeadLettersDeleted Difference ErasurePreview
-    IssuedConsumer IssuedOperator IssuedProducer IssuedSecret Job Limits Operator OperatorRole
-    Producer Purged PushAttempt PushSecret PushStatus Queue Rate Received ReceivedMessage
-    RedrivePreview Registration ReplayPreview RuleCounts RulePath Secret Story StoryMessage
-    StoryOwner StoryReset Tenant Ticket TypePattern BusHealth ProducerHealth RefusalStreak
-    NewestRestore RestoreStatus OpenRestore UnfinishedResend RefusedStory RefusalsDismissed
-    StoryStatus RefusedSnapshot OpenItem EditorialDecision StoryHolder ArchivedMessage
-    DeadLetterOrder FailingMessage Health Finding FindingCause FindingList NextStep QueueTrend
-    PurgePreview Takedowns WorkspaceHealth"""
+# The requests and answers of the endpoints have a schema of their own, and so have these types. Any
+# other type is written out where it is used.
+SAME_NAME = """Activity AuditEntry DeadLetter OperatorRole Rate ReceivedMessage Registration
+    RulePath Secret Story StoryMessage TypePattern ProducerHealth RefusalStreak
+    OpenRestore UnfinishedResend RefusedStory RefusedSnapshot OpenItem
+    EditorialDecision StoryHolder ArchivedMessage FailingMessage Finding FindingCause
+    NextStep QueueTrend PushStatus Takedowns WorkspaceHealth"""
 SETTINGS = ["Tenant", "Producer", "Consumer", "Operator"]
 NAMES = {
     **{name: name for name in SAME_NAME.split()},
@@ -32,26 +29,10 @@ NAMES = {
     "MessageTrace": "MessageWay",
     "RateMembers": "RateLimit",
 }
-# Each list with its member and the type of its entries.
-PAGED_LISTS = {
-    **{f"{name}List": (f"{name.lower()}s", name) for name in [*SETTINGS, "Job"]},
-    "ActivityList": ("activity", "Activity"),
-    "ArchivedMessageList": ("messages", "ArchivedMessage"),
-    "AuditList": ("entries", "AuditEntry"),
-    "DeadLetterGroupList": ("groups", "DeadLetterGroup"),
-    "DeadLetterList": ("messages", "DeadLetter"),
-    "ErasureList": ("erasures", "Job"),
-    "HealthList": ("consumers", "Health"),
-    "ProducerHealthList": ("producers", "ProducerHealth"),
-    "StoryHistory": ("events", "StoryEvent"),
-    "StoryList": ("stories", "Story"),
-}
-WHOLE_LISTS = {
-    "PushAttemptList": ("attempts", "PushAttempt"),
-    "PushSecretList": ("secrets", "PushSecret"),
-    "SecretList": ("secrets", "Secret"),
-    "Skills": ("registrations", "Registration"),
-}
+# Lists that are not called after the type of their entries.
+LIST_NAMES = {"AuditEntry": "AuditList", "Registration": "Skills", "StoryEvent": "StoryHistory"}
+# One class reads every kind of job.
+READ_AS = {"Erasure": "Job"}
 # Members that were released without the constraints of their types, or whose values may grow.
 UNCONSTRAINED = re.compile(
     r"(Issued)?Consumer\.(max_receives|visibility_seconds|push_concurrency)|\w+\.status"
@@ -147,7 +128,39 @@ def or_null(schema: Json) -> Json:
     return {**schema, "type": [schema["type"], "null"]}
 
 
-def generate(types: Json) -> Json:
+def type_name(schema: Json) -> str:
+    """The name of the Rust type that a derived schema refers to."""
+    return str(schema["$ref"]).rsplit("/", 1)[1]
+
+
+def list_name(entries: Json) -> str:
+    """The name of the schema of a list."""
+    return LIST_NAMES.get(type_name(entries), f"{type_name(entries)}List")
+
+
+def of_body(endpoint: Json, part: str) -> Json | None:
+    """A reference to the schema of an endpoint's `request` or `answer`, if it has one."""
+    body = endpoint[part]
+    if "x-written-as" in body:
+        return link(body["x-written-as"])
+    if "x-list-of" in body:
+        return link(list_name(body["x-list-of"]))
+    if "$ref" not in body:
+        return None
+    name = NAMES[READ_AS.get(type_name(body), type_name(body))]
+    is_change = part == "request" and endpoint["method"] == "PATCH"
+    return link(name.replace("Create", "Change") if is_change else name)
+
+
+def name_bodies(endpoints: list[Json]) -> None:
+    """Gives each request and answer a schema of its own."""
+    bodies = (endpoint[part] for endpoint in endpoints for part in ["request", "answer"])
+    for name in (type_name(body) for body in bodies if "$ref" in body):
+        if name not in READ_AS:
+            NAMES.setdefault(name, name)
+
+
+def generate(types: Json, endpoints: list[Json]) -> Json:
     """The generated schemas by their names."""
     schemas = {}
 
@@ -159,9 +172,11 @@ def generate(types: Json) -> Json:
     for name in SETTINGS:
         add(f"{name}Change", f"{name}Members", creates=False)
     add("Warnings", "Warning", types["Consumer"]["properties"]["warnings"])
-    for name, (member, source) in (PAGED_LISTS | WHOLE_LISTS).items():
+    for endpoint in (one for one in endpoints if "x-list-of" in one["answer"]):
+        member, entries = endpoint["entries"], endpoint["answer"]["x-list-of"]
+        name, source = list_name(entries), READ_AS.get(type_name(entries), type_name(entries))
         members: Json = {member: {"type": "array", "items": {"$ref": f"/{source}"}}}
-        if name in PAGED_LISTS:
+        if endpoint["query"].get("properties", {}).keys() & {"after", "before"}:
             members["next"] = {"description": "Present if there may be more.", "type": "string"}
         add(name, source, {"type": "object", "required": [member], "properties": members})
 
@@ -169,7 +184,6 @@ def generate(types: Json) -> Json:
         "description": "Present if the page leaves out messages that are damaged or were trimmed.",
         "type": "boolean",
     }
-    # One class reads every kind of job.
     job, erasure = schemas["Job"], convert(types, types["Erasure"], "Erasure")
     job["properties"] = erasure["properties"] | job["properties"]
     job["properties"]["kind"]["enum"].append("erasure")
@@ -206,13 +220,14 @@ def layout(name: str, value: Any, indent: str, is_open: bool) -> str:
     return f'{indent}"{name}": {text}'
 
 
-def update(text: str, types: Json) -> str:
+def update(text: str, types: Json, endpoints: list[Json]) -> str:
     """The document with its generated schemas renewed. `schemas` is its last section."""
     old = json.loads(text)["components"]["schemas"]
     head, opening, section = text.partition('\n    "schemas": {\n')
     closing = "\n    }\n  }\n}\n"
     parts = re.split(r',\n(?= {6}")', section.removesuffix(closing))
-    new = generate(types)
+    name_bodies(endpoints)
+    new = generate(types, endpoints)
     blocks = {k: v for k, v in zip(old, parts, strict=True) if k in new or MARK not in old[k]}
     for name, schema in new.items():
         first = {MARK: None, "description": None, **old.get(name, {})}

@@ -17,9 +17,10 @@ use storybus_lambda::metrics::Meter;
 use storybus_lambda::ports::{OsRandom, WallClock};
 use storybus_lambda::{Deployment, Settings, wiring};
 use storybus_protocol::id::{ConnectionId, WorkspaceId};
+use storybus_protocol::rights::ManageWorkspace;
+use storybus_testaws::{Emulator, Journal, Plan, tables};
 
 use crate::function::{Ended, Function};
-use storybus_testaws::{Emulator, Journal, Plan, tables};
 
 /// The emulator's one account, and its region.
 const ACCOUNT: &str = "000000000000";
@@ -86,7 +87,7 @@ impl Stack {
             name: Some("proof".to_owned()),
             ..TenantMembers::default()
         };
-        let workspace = bus.as_host().tenant_create(&tenant).await.unwrap().id;
+        let workspace = bus.registry().tenant_create(&tenant).await.unwrap().id;
         let members = ProducerMembers {
             name: Some("producer".to_owned()),
             system_ids: Some(vec![SYSTEM.to_owned()]),
@@ -95,7 +96,10 @@ impl Stack {
         };
         let producer = bus
             .as_host()
-            .producer_create(workspace.as_str(), &members)
+            .workspace(workspace.as_str(), ManageWorkspace)
+            .await
+            .unwrap()
+            .producer_create(&members)
             .await
             .unwrap();
         let request = TokenRequest {
@@ -132,7 +136,11 @@ impl Stack {
             ..ConsumerMembers::default()
         };
         let host = self.bus.as_host();
-        let made = host.consumer_create(self.workspace.as_str(), &members);
+        let made = host
+            .workspace(self.workspace.as_str(), ManageWorkspace)
+            .await
+            .unwrap()
+            .consumer_create(&members);
         made.await.unwrap().written.connection.id
     }
 

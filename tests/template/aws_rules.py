@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from typing import Any
 
 CRATES = pathlib.Path(__file__).resolve().parents[2] / "crates"
+OPENAPI = CRATES.parent / "docs/openapi.json"
 # The modules whose items only one role may write.
 SOLE_WRITERS = {
     "workspaces": "AdminRole",
@@ -32,15 +33,17 @@ def chosen_route(keys: list[str], method: str, path: str) -> str:
     return "$default"
 
 
+def api_routes() -> Iterator[tuple[str, str, str]]:
+    """The method and the path of each declared route, with the function that serves it."""
+    for path, operations in json.loads(OPENAPI.read_text("utf-8"))["paths"].items():
+        for method, operation in operations.items():
+            yield method.upper(), path, operation["x-aws-function"]
+
+
 def route_faults(template: Json) -> Iterator[str]:
     routes = {p["RouteKey"]: p for p in of_type(template, "AWS::ApiGatewayV2::Route").values()}
-    table = (CRATES / "api/src/lib.rs").read_text()
     unused = {key for key in routes if " /console/" not in key}
-    function = ""
-    for heading, method, path in re.findall(r'^ +(?:\[(\w+)]$|([A-Z]+) "(/.*)" =>)', table, re.M):
-        if heading:
-            function = heading
-            continue
+    for method, path, function in api_routes():
         key = chosen_route(list(routes), method, f"/v1{path}")
         unused.discard(key)
         if f"{{{function}Integration}}" not in str(routes[key]["Target"]):
@@ -53,7 +56,7 @@ def route_faults(template: Json) -> Iterator[str]:
     for part in (part for key in routes for part in key.split("/")[1:]):
         if not re.fullmatch(r"\{[\w.-]+\+?\}|[a-zA-Z0-9._-]+", part):
             yield f"{part}: API Gateway may refuse this part of a route"
-    yield from (f"{key}: is no route of the API's table" for key in sorted(unused))
+    yield from (f"{key}: is no route of the API" for key in sorted(unused))
     # https://github.com/plutomi/plutomi/issues/271
     variables: dict[str, str] = {}
     for path in (key.partition(" ")[2] for key in routes):

@@ -5,12 +5,48 @@ use http::header::{CONTENT_TYPE, HeaderValue};
 use http::{Response, StatusCode};
 use serde::{Serialize, Serializer};
 use storybus_core::domain::refusal::Refusal;
+use storybus_core::ops::admin::Page;
+use storybus_protocol::endpoint::{self, Declaration};
 
 /// The media type of JSON Lines.
 pub(crate) const JSON_LINES: &str = "application/x-ndjson";
 
-/// What a handler returns.
+/// What an untyped handler returns.
 pub(crate) type Answer = Result<Response<Bytes>, Refusal>;
+
+/// What a typed handler may return for an endpoint whose answer is an `A`.
+pub(crate) trait Reply<A> {
+    fn reply(self, endpoint: &Declaration) -> Answer;
+}
+
+impl<A: Serialize> Reply<A> for A {
+    fn reply(self, endpoint: &Declaration) -> Answer {
+        match StatusCode::from_u16(endpoint.status).map_err(|_| Refusal::internal())? {
+            StatusCode::NO_CONTENT => Ok(no_content()),
+            status => json(status, &self),
+        }
+    }
+}
+
+impl<T: Serialize> Reply<endpoint::List<T>> for Page<T> {
+    fn reply(self, endpoint: &Declaration) -> Answer {
+        list(endpoint.entries, self.entries, self.next)
+    }
+}
+
+/// A page that has all entries.
+pub(crate) fn whole_list<T>(entries: Vec<T>) -> Page<T> {
+    Page { entries, next: None }
+}
+
+/// An answer that its handler has written, because it has a producer's bytes or headers of its own.
+pub(crate) struct Written(pub(crate) Response<Bytes>);
+
+impl<A> Reply<A> for Written {
+    fn reply(self, _: &Declaration) -> Answer {
+        Ok(self.0)
+    }
+}
 
 /// The answer with a body that is JSON already.
 pub(crate) fn raw(status: StatusCode, body: impl Into<Bytes>) -> Response<Bytes> {

@@ -1,21 +1,29 @@
 //! Lists archived messages with their content.
 
-use http::header::{ACCEPT, HeaderName, HeaderValue};
-use storybus_core::Bus;
+use http::header::{ACCEPT, HeaderMap, HeaderName, HeaderValue};
 use storybus_core::domain::refusal::Refusal;
-use storybus_core::ops::jobs::ReplayMembers;
+use storybus_core::ops::jobs::{ReplayMembers, check_listing};
+use storybus_core::ops::rights::WorkspaceHandle;
 use storybus_protocol::admin::ArchivedMessage;
+use storybus_protocol::endpoint;
+use storybus_protocol::rights::ReadStory;
 
-use crate::answer::{Answer, JSON_LINES, message_lines, messages_with};
-use crate::extract::{Call, Outcome, Query, authorized};
+use crate::answer::{JSON_LINES, Written, message_lines, messages_with};
+use crate::route::{Handled, Input, checked};
+
+pub(crate) fn routes() -> Vec<Handled> {
+    vec![checked(
+        |input| check_listing(&selection(&input.query)).map(drop),
+        list,
+    )]
+}
 
 /// JSON Lines have no place for `next` and `incomplete`, so these headers carry them.
 const NEXT: HeaderName = HeaderName::from_static("storybus-next");
 const INCOMPLETE: HeaderName = HeaderName::from_static("storybus-incomplete");
 
-fn wants_lines(call: &Call) -> bool {
-    let values = call
-        .headers
+fn wants_lines(headers: &HeaderMap) -> bool {
+    let values = headers
         .get_all(ACCEPT)
         .iter()
         .filter_map(|value| value.to_str().ok());
@@ -23,27 +31,31 @@ fn wants_lines(call: &Call) -> bool {
     types.any(|name| name.eq_ignore_ascii_case(JSON_LINES) || name.eq_ignore_ascii_case("application/jsonl"))
 }
 
-/// `GET …/messages?from=&to=&limit=&after=`, and the lists of a replay as repeated parameters: the oldest
-/// first.
-pub(crate) async fn list_page(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
-    let principal = authorized(bus, call, outcome).await?;
-    let [tenant] = call.path();
-    let mut query = Query::of(call);
-    let members = ReplayMembers {
-        from: query.text("from"),
-        to: query.text("to"),
-        message_types: query.list("message_types"),
-        story_ids: query.list("story_ids"),
-        with_events: query.parsed("with_events", "true or false", |text| text.parse().ok()),
-        correlation_ids: query.list("correlation_ids"),
-        message_ids: query.list("message_ids"),
+fn selection(query: &endpoint::ArchiveQuery) -> ReplayMembers {
+    let query = query.clone();
+    ReplayMembers {
+        from: query.from,
+        to: query.to,
+        message_types: query.message_types,
+        story_ids: query.story_ids,
+        with_events: query.with_events,
+        correlation_ids: query.correlation_ids,
+        message_ids: query.message_ids,
         latest: None,
         skip_ended: None,
-    };
-    let (after, limit) = (query.text("after"), query.limit());
-    query.finish()?;
-    let page = principal
-        .message_list(tenant, &members, after.as_deref(), limit)
+    }
+}
+
+async fn list(
+    workspace: WorkspaceHandle<ReadStory>,
+    input: Input<endpoint::MessageList>,
+) -> Result<Written, Refusal> {
+    let page = workspace
+        .message_list(
+            &selection(&input.query),
+            input.query.after.as_deref(),
+            input.query.limit.0,
+        )
         .await?;
     let messages = page.messages.into_iter().map(|message| {
         let head = message.head;
@@ -55,12 +67,13 @@ pub(crate) async fn list_page(bus: &Bus, call: &Call, outcome: &mut Outcome) -> 
         );
         (shown, message.body)
     });
-    if !wants_lines(call) {
+    if !wants_lines(&input.headers) {
         return messages_with(
             messages,
             page.next.as_deref(),
             page.has_gap.then_some("incomplete"),
-        );
+        )
+        .map(Written);
     }
     let mut response = message_lines(messages)?;
     if let Some(next) = page.next {
@@ -72,5 +85,5 @@ pub(crate) async fn list_page(bus: &Bus, call: &Call, outcome: &mut Outcome) -> 
             .headers_mut()
             .insert(INCOMPLETE, HeaderValue::from_static("true"));
     }
-    Ok(response)
+    Ok(Written(response))
 }

@@ -9,12 +9,14 @@ use storybus_core::domain::refusal::Refusal;
 use storybus_core::ops::publish::Published;
 use storybus_protocol::answer::{Accepted, Duplicate, Refused};
 use storybus_protocol::batch::{LineResult, Results};
+use storybus_protocol::endpoint;
 use storybus_protocol::{Violation, rule};
 
 use crate::answer::{Answer, json};
 use crate::extract::{Call, Outcome, producer};
 use crate::publish::request;
 use crate::refusal::{retry_after, status};
+use crate::route::{Handled, untyped};
 
 /// About the most bytes of one line's violations, so that a hundred fit into the 6 MB that a Lambda
 /// function may answer.
@@ -28,8 +30,15 @@ enum LineBody {
     Refused(Refused),
 }
 
+pub(crate) fn routes() -> Vec<Handled> {
+    vec![
+        untyped!(endpoint::BatchPublish, publish),
+        untyped!(endpoint::BatchPublishByToken, publish),
+    ]
+}
+
 /// `POST /tenants/{tenant}/messages:batch` and `POST /jwt/messages:batch`.
-pub(crate) async fn publish(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
+async fn publish(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
     let caller = producer(bus, call, outcome, call.path.first().map(String::as_str)).await?;
     let noted = |refusal| bus.note_unread_publish(&caller, refusal);
     let batch = request(call).map_err(noted)?;

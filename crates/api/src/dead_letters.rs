@@ -1,25 +1,35 @@
-//! Lists, counts, adds and deletes dead letters.
+//! Lists, counts, adds, deletes and redrives dead letters.
 
 use bytes::Bytes;
-use http::StatusCode;
-use storybus_core::Bus;
 use storybus_core::domain::dead_letter;
 use storybus_core::domain::refusal::Refusal;
-use storybus_core::ops::dead_letters::groups;
-use storybus_core::ops::jobs::{DeadLetterSelection as _, RedriveMembers};
-use storybus_protocol::admin::{Cause, DeadLetter, DeadLetterGroup};
-use storybus_protocol::id::MessageId;
+use storybus_core::ops::admin::Page;
+use storybus_core::ops::dead_letters::{check_deletion, groups};
+use storybus_core::ops::jobs::check_redrive;
+use storybus_core::ops::rights::QueueHandle;
+use storybus_protocol::admin::{
+    Cause, DeadLetter, DeadLetterGroup, DeadLetterOrder, DeadLettersDeleted, RedrivePreview,
+};
+use storybus_protocol::endpoint;
+use storybus_protocol::rights::{ControlQueue, ReadQueue, Redeliver, ViewQueue};
 
-use crate::answer::{Answer, json, list, messages};
-use crate::extract::{Call, Outcome, Query, authorized, no_members, optional_object};
-use crate::members::refuse_all;
+use crate::answer::{Written, messages};
+use crate::jobs::{JobResponse, job};
+use crate::route::{Handled, Input, checked, typed};
+
+pub(crate) fn routes() -> Vec<Handled> {
+    vec![
+        typed(list),
+        typed(group_list),
+        checked(|input| check_deletion(&input.body), delete),
+        typed(add),
+        checked(|input| check_redrive(&input.body), redrive),
+        typed(redrive_preview),
+    ]
+}
 
 /// The most groups of an answer. A reason may have 4,000 bytes.
 const MAX_GROUPS: usize = 100;
-/// The most dead letters of a page.
-const MAX_DEAD_LETTERS: u64 = 100;
-/// How many a page has unless the request says otherwise.
-const DEFAULT_DEAD_LETTERS: usize = 10;
 
 fn cause(cause: &dead_letter::Cause) -> Cause {
     cause.reason().map_or(Cause::MaxReceives, |_| Cause::Rejected)
@@ -47,84 +57,63 @@ fn dead_letter((letter, outdated): (dead_letter::DeadLetter, bool)) -> (DeadLett
     (shown, letter.body)
 }
 
-/// `GET …/dead-letters?max=&after=&message_id=`: oldest first. They stay where they are.
-pub(crate) async fn list_page(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
-    let principal = authorized(bus, call, outcome).await?;
-
-    let [tenant, consumer] = call.path();
-    let mut query = Query::of(call);
-    let (after, max) = (query.text("after"), query.number("max", 1..=MAX_DEAD_LETTERS));
-    let message = query.text("message_id").and_then(|text| {
-        let message: Option<MessageId> = text.parse().ok();
-        if message.is_none() {
-            query.fault("message_id", "must be a message id, which is a UUID");
-        }
-        message
-    });
-    query.finish()?;
-    let max = max
-        .and_then(|max| usize::try_from(max).ok())
-        .unwrap_or(DEFAULT_DEAD_LETTERS);
-    let found = principal
-        .dead_letter_list(tenant, consumer, message, after.as_deref(), max)
+async fn list(
+    queue: QueueHandle<ReadQueue>,
+    input: Input<endpoint::DeadLetterList>,
+) -> Result<Written, Refusal> {
+    let endpoint::DeadLetterQuery {
+        after,
+        max,
+        message_id,
+    } = input.query;
+    let found = queue
+        .dead_letter_list(message_id, after.as_deref(), max.0)
         .await?;
-    messages(
-        found.letters.into_iter().zip(found.outdated).map(dead_letter),
-        found.next.as_deref(),
-    )
+    let letters = found.letters.into_iter().zip(found.outdated);
+    messages(letters.map(dead_letter), found.next.as_deref()).map(Written)
 }
 
-/// Which dead letters a request to redrive or delete selects.
-pub(crate) fn selection(call: &Call) -> Result<RedriveMembers, Refusal> {
-    let (members, shape) = optional_object(call, |members| {
-        members.selection::<RedriveMembers>(call.query_pairs())
-    })?;
-    refuse_all(shape, members.faults())?;
-    Ok(members)
+async fn group_list(
+    queue: QueueHandle<ViewQueue>,
+    input: Input<endpoint::DeadLetterGroups>,
+) -> Result<Page<DeadLetterGroup>, Refusal> {
+    let Page { entries, next } = queue.dead_letter_scan(input.query.after.as_deref()).await?;
+    let entries = groups(&entries).into_iter().take(MAX_GROUPS).collect();
+    Ok(Page { entries, next }.map(|group| DeadLetterGroup {
+        cause: cause(&group.cause),
+        reason: group.cause.reason().map(str::to_owned),
+        count: group.count as u64,
+        first_at: group.first_at,
+        last_at: group.last_at,
+    }))
 }
 
-fn after(call: &Call) -> Result<Option<String>, Refusal> {
-    let mut query = Query::of(call);
-    let after = query.text("after");
-    query.finish().map(|()| after)
+async fn delete(
+    queue: QueueHandle<ControlQueue>,
+    input: Input<endpoint::DeadLettersDelete>,
+) -> Result<DeadLettersDeleted, Refusal> {
+    queue
+        .dead_letter_delete(&input.body, input.query.after.as_deref())
+        .await
 }
 
-/// `GET …/dead-letter-groups?after=`: the largest group first.
-pub(crate) async fn group_list(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
-    let principal = authorized(bus, call, outcome).await?;
-    let [tenant, consumer] = call.path();
-    let found = principal
-        .dead_letter_scan(tenant, consumer, after(call)?.as_deref())
-        .await?;
-    let groups = groups(&found.entries)
-        .into_iter()
-        .take(MAX_GROUPS)
-        .map(|group| DeadLetterGroup {
-            cause: cause(&group.cause),
-            reason: group.cause.reason().map(str::to_owned),
-            count: group.count as u64,
-            first_at: group.first_at,
-            last_at: group.last_at,
-        });
-    list("groups", groups, found.next)
+async fn add(
+    queue: QueueHandle<Redeliver>,
+    input: Input<endpoint::MessageDeadLetter>,
+) -> Result<DeadLetterOrder, Refusal> {
+    queue.message_dead_letter(input.parsed_id()).await
 }
 
-/// `POST …/dead-letter-deletions?after=`.
-pub(crate) async fn delete(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
-    let principal = authorized(bus, call, outcome).await?;
-    let [tenant, consumer] = call.path();
-    let (members, after) = (selection(call)?, after(call)?);
-    let deleted = principal
-        .dead_letter_delete(tenant, consumer, &members, after.as_deref())
-        .await?;
-    json(StatusCode::OK, &deleted)
+async fn redrive(
+    queue: QueueHandle<Redeliver>,
+    input: Input<endpoint::RedriveCreate>,
+) -> Result<JobResponse, Refusal> {
+    queue.redrive_start(&input.body).await.map(job)
 }
 
-/// `POST …/messages/{message_id}/dead-letter`.
-pub(crate) async fn add(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
-    let principal = authorized(bus, call, outcome).await?;
-    let [tenant, consumer, message] = call.path();
-    no_members(call)?;
-    let order = principal.message_dead_letter(tenant, consumer, message).await?;
-    json(StatusCode::ACCEPTED, &order)
+async fn redrive_preview(
+    queue: QueueHandle<ViewQueue>,
+    input: Input<endpoint::RedrivePreview>,
+) -> Result<RedrivePreview, Refusal> {
+    queue.redrive_preview(&input.body).await
 }

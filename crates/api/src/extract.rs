@@ -1,30 +1,23 @@
-//! What a request says, and what its host adds: the caller, the parameters of path and query, the
-//! body.
+//! What a request says, and what its host adds: the caller, the parameters of the path, and the headers.
 
 use std::any::Any;
 use std::borrow::Cow;
-use std::ops::RangeInclusive;
 use std::sync::Arc;
-use storybus_inspect::Inspector;
 
 use http::header::{AUTHORIZATION, CONTENT_ENCODING, HOST};
 use http::uri::Authority;
 use http::{HeaderMap, HeaderName, StatusCode};
 use storybus_core::Bus;
-use storybus_core::domain::connection::Connection;
-use storybus_core::domain::message::{Body, MAX_BODY};
+use storybus_core::domain::message::Body;
 use storybus_core::domain::refusal::{Refusal, RefusalKind};
 use storybus_core::domain::time::Millis;
 use storybus_core::domain::trace_context::{TRACEPARENT, TRACESTATE, TraceContext};
 use storybus_core::ops::Caller;
-use storybus_core::ops::admin::{DEFAULT_PAGE, MAX_PAGE};
 use storybus_core::ops::pull::MAX_BATCH;
-use storybus_core::ops::rights::{Action, Principal};
-use storybus_json::Document;
+use storybus_core::ops::rights::Principal;
+use storybus_protocol::endpoint::{Declaration, Login};
 use storybus_protocol::id::ConnectionId;
-use storybus_protocol::{Violation, rule};
-
-use crate::members::{Members, cut, fault, refuse_all};
+use storybus_protocol::rule;
 
 /// The longest host name with its port.
 const MAX_HOST: usize = 260;
@@ -107,8 +100,9 @@ pub struct ReceivePlace(pub Arc<dyn Any + Send + Sync>);
 
 /// A request on its way to its handler.
 pub(crate) struct Call {
-    /// The right that the table of routes asks for.
-    pub(crate) action: Option<Action>,
+    pub(crate) endpoint: &'static Declaration,
+    /// Who calls at this one of the endpoint's routes.
+    pub(crate) login: Login,
     /// The values of the template's parameters, in order and decoded.
     pub(crate) path: Vec<String>,
     /// As sent.
@@ -120,7 +114,7 @@ pub(crate) struct Call {
 }
 
 impl Call {
-    /// The path's parameters. The table of routes and its handlers agree on how many there are.
+    /// The path's parameters. One that the path lacks is empty.
     pub(crate) fn path<const N: usize>(&self) -> [&str; N] {
         std::array::from_fn(|n| self.path.get(n).map_or("", String::as_str))
     }
@@ -170,40 +164,20 @@ pub(crate) async fn consumer(bus: &Bus, call: &Call, outcome: &mut Outcome) -> R
     Ok(caller)
 }
 
-/// The caller, if it has the right of the route. The path says which kind of client it must be.
+/// The caller, if it has the right of the route.
 pub(crate) async fn authorized(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Result<Principal, Refusal> {
-    let ([tenant], route) = (call.path(), outcome.route.unwrap_or_default());
-    if route.starts_with("/admin/") {
-        return Ok(operator(bus, call, outcome).await?.0);
-    }
-    let caller = if route.contains("{consumer}") {
-        consumer(bus, call, outcome).await?
-    } else {
-        producer(bus, call, outcome, Some(tenant)).await?
+    let [workspace, id] = call.path();
+    let caller = match call.login {
+        Login::Consumer => bus.as_client(consumer(bus, call, outcome).await?),
+        Login::Producer => bus.as_client(producer(bus, call, outcome, Some(workspace)).await?),
+        _ => {
+            let (operator, id) = bus.as_operator(bearer(&call.headers)).await?;
+            outcome.connection = Some(id);
+            operator
+        }
     };
-    with_right(bus.as_client(caller), call)
-}
-
-/// The views of the caller that has the right of the route.
-pub(crate) async fn inspecting(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Result<Inspector, Refusal> {
-    authorized(bus, call, outcome).await.map(Inspector::new)
-}
-
-/// An operator that has the right of the route, with its entry in the registry.
-pub(crate) async fn operator(
-    bus: &Bus,
-    call: &Call,
-    outcome: &mut Outcome,
-) -> Result<(Principal, Connection), Refusal> {
-    let (principal, operator) = bus.as_operator(bearer(&call.headers)).await?;
-    outcome.connection = Some(operator.id.clone());
-    Ok((with_right(principal, call)?, operator))
-}
-
-fn with_right(principal: Principal, call: &Call) -> Result<Principal, Refusal> {
-    let [tenant, consumer] = call.path();
-    principal.authorize(call.action.ok_or_else(Refusal::internal)?, tenant, consumer)?;
-    Ok(principal)
+    caller.authorize(call.endpoint.action.ok_or_else(Refusal::internal)?, workspace, id)?;
+    Ok(caller)
 }
 
 /// The token of `Authorization: Bearer …`. `None` if there are several headers, because either
@@ -278,170 +252,6 @@ pub(crate) fn trace_context(headers: &HeaderMap) -> Option<TraceContext> {
         (!values.is_empty()).then(|| values.join(","))
     };
     TraceContext::of_headers(&joined(TRACEPARENT)?, joined(TRACESTATE).as_deref())
-}
-
-/// Reads query parameters and ignores unknown ones. [`finish`](Self::finish) refuses all faults
-/// together.
-pub(crate) struct Query<'q> {
-    raw: &'q str,
-    faults: Vec<Violation>,
-}
-
-impl<'q> Query<'q> {
-    pub(crate) fn of(call: &'q Call) -> Self {
-        Self {
-            raw: &call.query,
-            faults: Vec::new(),
-        }
-    }
-
-    /// The values with this name, still encoded.
-    fn values<'n>(&self, name: &'n str) -> impl Iterator<Item = &'q str> + use<'q, 'n> {
-        self.raw.split('&').filter_map(move |pair| {
-            let (key, value) = pair.split_once('=').unwrap_or((pair, ""));
-            (decode(key, true).as_deref() == Some(name)).then_some(value)
-        })
-    }
-
-    /// A parameter's value.
-    pub(crate) fn text(&mut self, name: &str) -> Option<String> {
-        let mut found = self.values(name);
-        let value = found.next()?;
-        if found.next().is_some() {
-            self.fault(name, "is given more than once");
-            return None;
-        }
-        let decoded = decode(value, true);
-        if decoded.is_none() {
-            self.fault(name, "is not percent-encoded UTF-8");
-        }
-        decoded
-    }
-
-    /// The values of a parameter that may be repeated. `None` if it is absent.
-    pub(crate) fn list(&mut self, name: &str) -> Option<Vec<String>> {
-        let values: Option<Vec<_>> = self.values(name).map(|value| decode(value, true)).collect();
-        if values.is_none() {
-            self.fault(name, "is not percent-encoded UTF-8");
-        }
-        values.filter(|values| !values.is_empty())
-    }
-
-    /// A parameter that must be there.
-    pub(crate) fn required(&mut self, name: &str) -> String {
-        let faults = self.faults.len();
-        let text = self.text(name);
-        if text.is_none() && self.faults.len() == faults {
-            self.fault(name, "is missing");
-        }
-        text.unwrap_or_default()
-    }
-
-    /// A parameter that `parse` accepts; `expected` says what that is.
-    pub(crate) fn parsed<T>(
-        &mut self,
-        name: &str,
-        expected: &str,
-        parse: impl FnOnce(&str) -> Option<T>,
-    ) -> Option<T> {
-        let value = parse(&self.text(name)?);
-        if value.is_none() {
-            self.fault(name, format!("must be {expected}"));
-        }
-        value
-    }
-
-    /// A parameter that is a whole number.
-    pub(crate) fn number(&mut self, name: &str, range: RangeInclusive<u64>) -> Option<u64> {
-        let text = self.text(name)?;
-        let digits = !text.is_empty() && text.bytes().all(|b| b.is_ascii_digit());
-        let number = if digits { text.parse().ok() } else { None };
-        let within = number.filter(|n| range.contains(n));
-        if within.is_none() {
-            self.fault(
-                name,
-                format!("must be a whole number, {} to {}", range.start(), range.end()),
-            );
-        }
-        within
-    }
-
-    /// How many entries of a list to show: 1–1,000, 100 unless asked for otherwise.
-    pub(crate) fn limit(&mut self) -> usize {
-        let limit = self.number("limit", 1..=MAX_PAGE as u64);
-        limit
-            .and_then(|n| usize::try_from(n).ok())
-            .unwrap_or(DEFAULT_PAGE)
-    }
-
-    /// Adds a fault of a parameter.
-    pub(crate) fn fault(&mut self, name: &str, message: impl Into<String>) {
-        self.faults.push(fault(format!("/{name}"), message));
-    }
-
-    /// Refuses if anything was wrong.
-    pub(crate) fn finish(self) -> Result<(), Refusal> {
-        if self.faults.is_empty() {
-            Ok(())
-        } else {
-            Err(Refusal::of(RefusalKind::Invalid, self.faults))
-        }
-    }
-}
-
-/// Which part of a list the request wants: `?limit=&after=`.
-pub(crate) fn page(call: &Call) -> Result<(Option<String>, usize), Refusal> {
-    let mut query = Query::of(call);
-    let (after, limit) = (query.text("after"), query.limit());
-    query.finish()?;
-    Ok((after, limit))
-}
-
-/// Reads the body as a JSON object. Returns the value that `read` made, and the faults of the
-/// body's shape.
-pub(crate) fn object<T>(
-    call: &Call,
-    read: impl FnOnce(&mut Members<'_>) -> T,
-) -> Result<(T, Vec<Violation>), Refusal> {
-    check_encoding(&call.headers)?;
-    let text = match &call.body {
-        Body::Complete(bytes) => bytes,
-        Body::TooLarge => return Err(invalid(format!("the body has more than {MAX_BODY} bytes"))),
-        Body::Altered => return Err(invalid(format!("the body {}", Body::ALTERED))),
-    };
-    let document = Document::parse(text).map_err(|e| invalid(format!("the body {}", e.explain(text))))?;
-    if let Some(pointer) = document.duplicate_member() {
-        return Err(Refusal::request_invalid(cut(&pointer), "is given more than once"));
-    }
-    let object = document.root().as_object();
-    let object = object.ok_or_else(|| Refusal::request_invalid("", "the body must be a JSON object"))?;
-    let mut members = Members::of(object, String::new());
-    let value = read(&mut members);
-    Ok((value, members.finish()))
-}
-
-/// The same for an optional body. Without one, the object is empty.
-pub(crate) fn optional_object<T>(
-    call: &Call,
-    read: impl FnOnce(&mut Members<'_>) -> T,
-) -> Result<(T, Vec<Violation>), Refusal> {
-    if call.body == Body::empty() {
-        let document = Document::parse(b"{}").map_err(|_| Refusal::internal())?;
-        let object = document.root().as_object().ok_or_else(Refusal::internal)?;
-        let mut members = Members::of(object, String::new());
-        return Ok((read(&mut members), members.finish()));
-    }
-    object(call, read)
-}
-
-/// Checks the body of a request without members, which may be empty.
-pub(crate) fn no_members(call: &Call) -> Result<(), Refusal> {
-    let ((), shape) = optional_object(call, |_| ())?;
-    refuse_all(shape, Vec::new())
-}
-
-fn invalid(message: String) -> Refusal {
-    Refusal::policy(RefusalKind::Invalid, rule::REQUEST_INVALID, message)
 }
 
 /// Removes the percent-encoding (RFC 3986 §2.1), in which forms write a space as `+`. `None` if an

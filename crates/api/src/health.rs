@@ -1,55 +1,79 @@
-//! The health of consumers, producers and the bus.
+//! Queues, and the health of consumers, producers and the bus.
 
-use http::StatusCode;
-use storybus_core::Bus;
+use storybus_core::domain::refusal::Refusal;
+use storybus_core::ops::admin::Page;
+use storybus_core::ops::rights::{BusHandle, QueueHandle, WorkspaceHandle};
+use storybus_inspect::Inspector;
+use storybus_protocol::admin::{PurgePreview, Purged, Queue};
+use storybus_protocol::endpoint;
+use storybus_protocol::health::{BusHealth, FindingList, Health, ProducerHealth};
+use storybus_protocol::rights::{ControlQueue, ViewAccount, ViewQueue, ViewWorkspace};
 
-use crate::answer::{Answer, json, list};
-use crate::extract::{Call, Outcome, Query, authorized, inspecting, page};
+use crate::clients::check_cursor;
+use crate::route::{Handled, Input, checked, typed};
 
-/// `GET …/health`: all consumers of a workspace.
-pub(crate) async fn list_page(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
-    let inspector = inspecting(bus, call, outcome).await?;
-    let [tenant] = call.path();
-    let (after, limit) = page(call)?;
-    let found = inspector.health_list(tenant, after.as_deref(), limit).await?;
-    list("consumers", found.entries, found.next)
+pub(crate) fn routes() -> Vec<Handled> {
+    vec![
+        typed(counts),
+        typed(purge_preview),
+        typed(purge),
+        typed(of_consumer),
+        checked(check_cursor, of_consumers),
+        typed(of_producers),
+        typed(findings),
+        typed(of_bus),
+    ]
 }
 
-/// `GET …/consumers/{consumer}/health`.
-pub(crate) async fn get(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
-    let inspector = inspecting(bus, call, outcome).await?;
-    let [tenant, id] = call.path();
-
-    json(StatusCode::OK, &inspector.health_get(tenant, id).await?)
+async fn counts(queue: QueueHandle<ViewQueue>, _: Input<endpoint::QueueShow>) -> Result<Queue, Refusal> {
+    Ok(queue.counts().await?.into())
 }
 
-/// `GET …/producer-health`: all producers of a workspace.
-pub(crate) async fn producer_list(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
-    let inspector = inspecting(bus, call, outcome).await?;
-    let [tenant] = call.path();
-    let (after, limit) = page(call)?;
-    let found = inspector
-        .producer_health_list(tenant, after.as_deref(), limit)
-        .await?;
-    list("producers", found.entries, found.next)
+async fn purge_preview(
+    queue: QueueHandle<ViewQueue>,
+    _: Input<endpoint::PurgePreview>,
+) -> Result<PurgePreview, Refusal> {
+    queue.purge_preview().await
 }
 
-/// `GET /admin/findings?tenant=&after=&limit=`.
-pub(crate) async fn findings(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
-    let inspector = inspecting(bus, call, outcome).await?;
-    let mut query = Query::of(call);
-    let (tenant, after, limit) = (query.text("tenant"), query.text("after"), query.limit());
-    query.finish()?;
-    json(
-        StatusCode::OK,
-        &inspector
-            .findings(tenant.as_deref(), after.as_deref(), limit)
-            .await?,
-    )
+async fn purge(queue: QueueHandle<ControlQueue>, _: Input<endpoint::QueuePurge>) -> Result<Purged, Refusal> {
+    let purged = queue.purge().await?;
+    Ok(Purged { purged })
 }
 
-/// `GET /admin/health`.
-pub(crate) async fn of_bus(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
-    authorized(bus, call, outcome).await?;
-    json(StatusCode::OK, &bus.health())
+async fn of_consumer(
+    queue: QueueHandle<ViewQueue>,
+    _: Input<endpoint::HealthGet>,
+) -> Result<Health, Refusal> {
+    storybus_inspect::health_of(&queue).await
+}
+
+async fn of_consumers(
+    workspace: WorkspaceHandle<ViewWorkspace>,
+    input: Input<endpoint::HealthList>,
+) -> Result<Page<Health>, Refusal> {
+    Inspector::new(workspace)
+        .health_list(input.query.after.as_deref(), input.query.limit.0)
+        .await
+}
+
+async fn of_producers(
+    workspace: WorkspaceHandle<ViewWorkspace>,
+    input: Input<endpoint::ProducerHealthList>,
+) -> Result<Page<ProducerHealth>, Refusal> {
+    Inspector::new(workspace)
+        .producer_health_list(input.query.after.as_deref(), input.query.limit.0)
+        .await
+}
+
+async fn findings(
+    bus: BusHandle<ViewAccount>,
+    input: Input<endpoint::FindingList>,
+) -> Result<FindingList, Refusal> {
+    let endpoint::FindingQuery { tenant, after, limit } = input.query;
+    storybus_inspect::findings(&bus, tenant.as_deref(), after.as_deref(), limit.0).await
+}
+
+async fn of_bus(bus: BusHandle<ViewAccount>, _: Input<endpoint::BusHealth>) -> Result<BusHealth, Refusal> {
+    Ok(bus.caller().bus().health())
 }

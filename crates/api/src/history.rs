@@ -1,16 +1,32 @@
 //! What happened: activity, single messages, the audit.
 
 use http::StatusCode;
-use storybus_core::Bus;
-use storybus_core::domain::time::{Millis, ceil_millis};
+use storybus_core::domain::refusal::Refusal;
+use storybus_core::domain::time::Millis;
+use storybus_core::ops::admin::Page;
+use storybus_core::ops::rights::{BusHandle, WorkspaceHandle};
 use storybus_inspect::Inspector;
 use storybus_inspect::history::{self, ActivityQuery};
-use storybus_protocol::admin::{Activity, AuditEntry};
-use storybus_protocol::id::{ConnectionId, ConnectionKind};
+use storybus_protocol::admin::{Activity, AuditEntry, Difference, MessageTrace, RuleCounts};
+use storybus_protocol::endpoint;
+use storybus_protocol::endpoint::{Declaration, JsonObject, List};
+use storybus_protocol::id::ConnectionId;
+use storybus_protocol::rights::{AuditBus, ReadMessage, ReadStory, TraceMessage, ViewActivity};
 
-use crate::answer::{Answer, json, list, raw};
-use crate::extract::{Call, Outcome, Query, authorized, inspecting};
+use crate::answer::{Answer, Reply, Written, raw};
 use crate::refusal::status;
+use crate::route::{Handled, Input, typed};
+
+pub(crate) fn routes() -> Vec<Handled> {
+    vec![
+        typed(activity_list),
+        typed(refusal_counts),
+        typed(trace),
+        typed(envelope),
+        typed(difference),
+        typed(audit_list),
+    ]
+}
 
 pub(crate) fn activity(activity: history::Activity) -> Activity {
     match activity {
@@ -43,106 +59,83 @@ pub(crate) fn activity(activity: history::Activity) -> Activity {
     }
 }
 
-fn producer_filter(query: &mut Query<'_>) -> Option<String> {
-    let producer = query.text("producer");
-    let is_producer = |id: &String| {
-        id.parse::<ConnectionId>()
-            .is_ok_and(|id| id.kind() == ConnectionKind::Producer)
-    };
-    if producer.as_ref().is_some_and(|id| !is_producer(id)) {
-        query.fault("producer", "is not the id of a producer: p…");
-    }
-    producer
-}
-
-/// `GET …/activity?limit=&before=&rule=&producer=`: newest first.
-pub(crate) async fn activity_list(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
-    let inspector = inspecting(bus, call, outcome).await?;
-    let [tenant] = call.path();
-    let mut query = Query::of(call);
-    let (before, limit) = (query.text("before"), query.limit());
-    let (rule, producer) = (query.text("rule"), producer_filter(&mut query));
-    let message_type = query.parsed("message_type", "a message type, `family.*` or `*`", |text| {
-        text.parse().ok()
-    });
-    let id = query.text("id");
-    let accepted = query.parsed("accepted", "true or false", |text| text.parse().ok());
-    let [from, to] =
-        ["from", "to"].map(|name| query.parsed(name, "a time in RFC 3339", ceil_millis).map(Millis));
-    query.finish()?;
+async fn activity_list(
+    workspace: WorkspaceHandle<ViewActivity>,
+    input: Input<endpoint::ActivityList>,
+) -> Result<Page<Activity>, Refusal> {
+    let query = input.query;
     let wanted = ActivityQuery {
-        before: before.as_deref(),
-        rule: rule.as_deref(),
-        producer: producer.as_deref(),
-        id: id.as_deref(),
-        message_type: message_type.as_ref(),
-        accepted,
-        from,
-        to,
-        limit,
+        before: query.before.as_deref(),
+        rule: query.rule.as_deref(),
+        producer: query.producer.as_ref().map(ConnectionId::as_str),
+        id: query.id.as_deref(),
+        message_type: query.message_type.as_ref(),
+        accepted: query.accepted,
+        from: query.from,
+        to: query.to,
+        limit: query.limit.0,
     };
-    let found = inspector.activity_list(tenant, &wanted).await?;
-    list("activity", found.entries.into_iter().map(activity), found.next)
+    let found = Inspector::new(workspace).activity_list(&wanted).await?;
+    Ok(Page {
+        entries: found.entries.into_iter().map(activity).collect(),
+        next: found.next,
+    })
 }
 
-/// `GET …/messages/{message}`: where a message is, for each consumer.
-pub(crate) async fn message_trace(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
-    let inspector = inspecting(bus, call, outcome).await?;
-    let [tenant, message_id] = call.path();
-    json(
-        StatusCode::OK,
-        &inspector.message_trace(tenant, message_id).await?,
-    )
+async fn refusal_counts(
+    workspace: WorkspaceHandle<ViewActivity>,
+    input: Input<endpoint::RefusalCounts>,
+) -> Result<RuleCounts, Refusal> {
+    let producer = input.query.producer.as_ref().map(ConnectionId::as_str);
+    Inspector::new(workspace).refusal_counts(producer).await
 }
 
-/// `GET …/messages/{message}/envelope`: the producer's bytes.
-pub(crate) async fn envelope(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
-    let principal = authorized(bus, call, outcome).await?;
-    let [tenant, message_id] = call.path();
-    let message = Inspector::new(principal.clone())
-        .message_get(tenant, message_id)
+async fn trace(
+    workspace: WorkspaceHandle<TraceMessage>,
+    input: Input<endpoint::MessageWay>,
+) -> Result<MessageTrace, Refusal> {
+    Inspector::new(workspace).message_trace(input.parsed_id()).await
+}
+
+async fn envelope(
+    workspace: WorkspaceHandle<ReadMessage>,
+    input: Input<endpoint::MessageEnvelope>,
+) -> Result<Written, Refusal> {
+    let message = Inspector::new(workspace.with(ReadMessage)?)
+        .message_get(input.parsed_id())
         .await?;
-    principal
-        .audit_download("message", &[tenant, message_id], 1)
-        .await?;
-    Ok(raw(StatusCode::OK, message.body))
+    workspace.audit_download("message", &input.id, 1).await?;
+    Ok(Written(raw(StatusCode::OK, message.body)))
 }
 
-/// `GET …/messages/{message}/difference?since=`.
-pub(crate) async fn difference(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
-    let inspector = inspecting(bus, call, outcome).await?;
-    let [tenant, message_id] = call.path();
-    let mut query = Query::of(call);
-    let since = query.required("since");
-    query.finish()?;
-    json(
-        StatusCode::OK,
-        &inspector.message_difference(tenant, &since, message_id).await?,
-    )
+async fn difference(
+    workspace: WorkspaceHandle<ReadStory>,
+    input: Input<endpoint::MessageDifference>,
+) -> Result<Difference, Refusal> {
+    Inspector::new(workspace)
+        .message_difference(input.query.since.parse(), input.parsed_id())
+        .await
 }
 
-/// `GET …/refusals?producer=`: how often each rule refused a publish.
-pub(crate) async fn refusal_counts(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
-    let inspector = inspecting(bus, call, outcome).await?;
-    let [tenant] = call.path();
-    let mut query = Query::of(call);
-    let producer = producer_filter(&mut query);
-    query.finish()?;
-    json(
-        StatusCode::OK,
-        &inspector.refusal_counts(tenant, producer.as_deref()).await?,
-    )
+/// The audit keeps the details of an entry, which are an object, as any JSON value.
+impl Reply<List<AuditEntry<JsonObject>>> for Page<AuditEntry<serde_json::Value>> {
+    fn reply(self, endpoint: &Declaration) -> Answer {
+        Reply::<List<AuditEntry<serde_json::Value>>>::reply(self, endpoint)
+    }
 }
 
-/// `GET /admin/audit?limit=&before=`: newest first.
-pub(crate) async fn audit_list(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
-    let principal = authorized(bus, call, outcome).await?;
-    let mut query = Query::of(call);
-    let (before, limit) = (query.text("before"), query.limit());
-    let search = query.text("search").unwrap_or_default();
-    query.finish()?;
-    let found = principal
-        .audit_search(&search, &Millis::to_rfc3339, before.as_deref(), limit)
+async fn audit_list(
+    bus: BusHandle<AuditBus>,
+    input: Input<endpoint::AuditList>,
+) -> Result<Page<AuditEntry<serde_json::Value>>, Refusal> {
+    let endpoint::AuditQuery {
+        before,
+        limit,
+        search,
+    } = input.query;
+    let search = search.unwrap_or_default();
+    let found = bus
+        .audit_search(&search, &Millis::to_rfc3339, before.as_deref(), limit.0)
         .await?;
     let entries = found.entries.into_iter().map(|entry| AuditEntry {
         at: entry.at,
@@ -154,5 +147,8 @@ pub(crate) async fn audit_list(bus: &Bus, call: &Call, outcome: &mut Outcome) ->
         details: entry.details,
         previous: entry.previous,
     });
-    list("entries", entries, found.next)
+    Ok(Page {
+        entries: entries.collect(),
+        next: found.next,
+    })
 }

@@ -1,21 +1,33 @@
-//! Jobs: redrives, replays and erasures.
+//! Replays, erasures, and the state of all jobs.
 
-use http::StatusCode;
 use serde::Serialize;
-use storybus_core::Bus;
 use storybus_core::domain::job::{self, JobState, Work};
 use storybus_core::domain::refusal::Refusal;
 use storybus_core::domain::time::Millis;
-use storybus_core::ops::jobs::{ReplayMembers, replay_faults};
-use storybus_core::ops::rights::Principal;
-use storybus_protocol::admin::{Erasure, Job, JobKind, ReplayPreview};
+use storybus_core::ops::admin::Page;
+use storybus_core::ops::rights::{QueueHandle, WorkspaceHandle};
+use storybus_protocol::admin::{Erasure, ErasurePreview, Job, JobKind, ReplayPreview};
+use storybus_protocol::endpoint;
+use storybus_protocol::endpoint::{Declaration, List};
 use storybus_protocol::id::ConnectionId;
+use storybus_protocol::rights::{CancelJob, EraseStory, Redeliver, ViewJobs, ViewQueue};
 
-use crate::answer::{Answer, json, list};
-use crate::dead_letters::selection;
-use crate::extract::{Call, Outcome, authorized, object, page};
-use crate::members::refuse_all;
+use crate::answer::{Answer, Reply};
+use crate::route::{Handled, Input, typed};
 use crate::stories::story_message;
+
+pub(crate) fn routes() -> Vec<Handled> {
+    vec![
+        typed(replay),
+        typed(replay_preview),
+        typed(job_list),
+        typed(job_get),
+        typed(job_cancel),
+        typed(erasure_list),
+        typed(erasure_preview),
+        typed(erase),
+    ]
+}
 
 /// A job on the wire.
 #[derive(Serialize)]
@@ -34,6 +46,24 @@ pub(crate) enum JobResponse {
         cancel_requested: bool,
     },
 }
+
+/// The declarations name `Job` or `Erasure`, and a client reads either from the same members.
+macro_rules! reply_as {
+    ($($type:ty),*) => {$(
+        impl Reply<$type> for JobResponse {
+            fn reply(self, endpoint: &Declaration) -> Answer {
+                Reply::<Self>::reply(self, endpoint)
+            }
+        }
+
+        impl Reply<List<$type>> for Page<JobResponse> {
+            fn reply(self, endpoint: &Declaration) -> Answer {
+                Reply::<List<JobResponse>>::reply(self, endpoint)
+            }
+        }
+    )*};
+}
+reply_as!(Job, Erasure);
 
 pub(crate) fn job(job: job::Job) -> JobResponse {
     match job.consumer.clone() {
@@ -137,41 +167,18 @@ fn delivery(job: job::Job, consumer: ConnectionId) -> Job {
     shown
 }
 
-/// `POST …/redrive-previews`.
-pub(crate) async fn redrive_preview(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
-    let principal = authorized(bus, call, outcome).await?;
-
-    let [tenant, consumer] = call.path();
-    json(
-        StatusCode::OK,
-        &principal
-            .redrive_preview(tenant, consumer, &selection(call)?)
-            .await?,
-    )
+async fn replay(
+    queue: QueueHandle<Redeliver>,
+    input: Input<endpoint::ReplayCreate>,
+) -> Result<JobResponse, Refusal> {
+    queue.replay_start(&input.body).await.map(job)
 }
 
-/// `POST …/redrives`.
-pub(crate) async fn redrive(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
-    let principal = authorized(bus, call, outcome).await?;
-    let [tenant, consumer] = call.path();
-    let members = selection(call)?;
-    let started = principal.redrive_start(tenant, consumer, &members).await?;
-    json(StatusCode::ACCEPTED, &job(started))
-}
-
-fn replay_members(call: &Call) -> Result<ReplayMembers, Refusal> {
-    let (members, shape) = object(call, |members| members.selection(call.query_pairs()))?;
-    refuse_all(shape, replay_faults(&members))?;
-    Ok(members)
-}
-
-/// `POST …/replay-previews`.
-pub(crate) async fn replay_preview(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
-    let principal = authorized(bus, call, outcome).await?;
-    let [tenant, consumer] = call.path();
-    let preview = principal
-        .replay_preview(tenant, consumer, &replay_members(call)?)
-        .await?;
+async fn replay_preview(
+    queue: QueueHandle<ViewQueue>,
+    input: Input<endpoint::ReplayPreview>,
+) -> Result<ReplayPreview, Refusal> {
+    let preview = queue.replay_preview(&input.body).await?;
     let mut answer = ReplayPreview::default();
     (answer.count, answer.skipped) = (preview.count as u64, preview.skipped as u64);
     answer.complete = preview.complete;
@@ -181,84 +188,56 @@ pub(crate) async fn replay_preview(bus: &Bus, call: &Call, outcome: &mut Outcome
         .collect();
     answer.first = preview.first.into_iter().map(story_message).collect();
     answer.last = preview.last.into_iter().map(story_message).collect();
-    json(StatusCode::OK, &answer)
+    Ok(answer)
 }
 
-/// `POST …/replays`.
-pub(crate) async fn replay(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
-    let principal = authorized(bus, call, outcome).await?;
-    let [tenant, consumer] = call.path();
-    let members = replay_members(call)?;
-    let started = principal.replay_start(tenant, consumer, &members).await?;
-    json(StatusCode::ACCEPTED, &job(started))
+/// Erasures have their own list, because clients of earlier releases cannot read a job without a consumer.
+async fn job_list(
+    workspace: WorkspaceHandle<ViewJobs>,
+    input: Input<endpoint::JobList>,
+) -> Result<Page<JobResponse>, Refusal> {
+    let is_delivery = |job: &job::Job| job.consumer.is_some();
+    Ok(workspace
+        .job_search(input.query.after.as_deref(), input.query.limit.0, is_delivery)
+        .await?
+        .map(job))
 }
 
-/// `GET …/stories/{story}/erasure-preview`.
-pub(crate) async fn erasure_preview(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
-    let principal = authorized(bus, call, outcome).await?;
-    let [tenant, story_id] = call.path();
-    json(
-        StatusCode::OK,
-        &principal.erasure_preview(tenant, story_id).await?,
-    )
+async fn job_get(
+    workspace: WorkspaceHandle<ViewJobs>,
+    input: Input<endpoint::JobGet>,
+) -> Result<JobResponse, Refusal> {
+    workspace.job_get(input.parsed_id()).await.map(job)
 }
 
-/// `DELETE …/stories/{story}`.
-pub(crate) async fn erase(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
-    let principal = authorized(bus, call, outcome).await?;
-    let [tenant, story_id] = call.path();
-    json(
-        StatusCode::ACCEPTED,
-        &job(principal.erasure_start(tenant, story_id).await?),
-    )
+async fn job_cancel(
+    workspace: WorkspaceHandle<CancelJob>,
+    input: Input<endpoint::JobCancel>,
+) -> Result<JobResponse, Refusal> {
+    workspace.job_cancel(input.parsed_id()).await.map(job)
 }
 
-/// `GET …/jobs`: newest first. Erasures have their own list, because clients of earlier releases
-/// cannot read a job without a consumer.
-pub(crate) async fn job_list(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
-    let principal = authorized(bus, call, outcome).await?;
-    list_page(&principal, call, "jobs", |job| job.consumer.is_some()).await
+async fn erasure_list(
+    workspace: WorkspaceHandle<ViewJobs>,
+    input: Input<endpoint::ErasureList>,
+) -> Result<Page<JobResponse>, Refusal> {
+    let is_erasure = |job: &job::Job| job.consumer.is_none();
+    Ok(workspace
+        .job_search(input.query.after.as_deref(), input.query.limit.0, is_erasure)
+        .await?
+        .map(job))
 }
 
-/// `GET …/erasures`: newest first.
-pub(crate) async fn erasure_list(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
-    let principal = authorized(bus, call, outcome).await?;
-    list_page(&principal, call, "erasures", |job| job.consumer.is_none()).await
+async fn erasure_preview(
+    workspace: WorkspaceHandle<EraseStory>,
+    input: Input<endpoint::ErasurePreview>,
+) -> Result<ErasurePreview, Refusal> {
+    workspace.erasure_preview(&input.id).await
 }
 
-async fn list_page(
-    principal: &Principal,
-    call: &Call,
-    name: &'static str,
-    is_wanted: fn(&job::Job) -> bool,
-) -> Answer {
-    let [tenant] = call.path();
-    let (after, limit) = page(call)?;
-    let found = principal
-        .job_search(tenant, after.as_deref(), limit, is_wanted)
-        .await?;
-    list(name, found.entries.into_iter().map(job), found.next)
-}
-
-/// `GET …/jobs/{job}`.
-pub(crate) async fn job_get(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
-    let principal = authorized(bus, call, outcome).await?;
-    let (tenant, id) = job_path(call);
-    json(StatusCode::OK, &job(principal.job_get(tenant, id).await?))
-}
-
-/// `DELETE …/jobs/{job}`: asks it to end.
-pub(crate) async fn job_cancel(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
-    let principal = authorized(bus, call, outcome).await?;
-    let (tenant, id) = job_path(call);
-    json(
-        StatusCode::ACCEPTED,
-        &job(principal.job_cancel(tenant, id).await?),
-    )
-}
-
-/// The workspace and the job. A consumer's own routes have its id between them.
-fn job_path(call: &Call) -> (&str, &str) {
-    let [tenant] = call.path();
-    (tenant, call.path.last().map_or("", String::as_str))
+async fn erase(
+    workspace: WorkspaceHandle<EraseStory>,
+    input: Input<endpoint::StoryErase>,
+) -> Result<JobResponse, Refusal> {
+    workspace.erasure_start(&input.id).await.map(job)
 }

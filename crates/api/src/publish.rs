@@ -6,12 +6,26 @@ use storybus_core::domain::refusal::Refusal;
 use storybus_core::ops::Caller;
 use storybus_core::ops::publish::{PublishRequest, Published};
 use storybus_protocol::answer::MessageStatus;
+use storybus_protocol::endpoint;
+use storybus_protocol::rights::TryMessage;
 
 use crate::answer::{Answer, json};
 use crate::extract::{
     Call, Outcome, authorized, check_encoding, idempotency_key, producer, producer_by_role, trace_context,
 };
 use crate::restore::{known_restore, story_epochs};
+use crate::route::{Handled, untyped};
+
+pub(crate) fn routes() -> Vec<Handled> {
+    vec![
+        untyped!(endpoint::MessagePublish, publish),
+        untyped!(endpoint::MessagePublishSigned, publish_by_role),
+        untyped!(endpoint::MessagePublishByToken, publish_by_token),
+        untyped!(endpoint::MessageValidate, validate),
+        untyped!(endpoint::MessageState, state),
+        untyped!(endpoint::ProducerValidate, validate_as),
+    ]
+}
 
 /// Whether to publish the message, or only to say what a publish would answer.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -21,40 +35,39 @@ enum Run {
 }
 
 /// `POST /tenants/{tenant}/messages`.
-pub(crate) async fn publish(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
+async fn publish(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
     let [tenant] = call.path();
     let caller = producer(bus, call, outcome, Some(tenant)).await?;
     send(bus, call, outcome, &caller, Run::Real).await
 }
 
 /// `POST /tenants/{tenant}/iam/messages`.
-pub(crate) async fn publish_by_role(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
+async fn publish_by_role(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
     let [tenant] = call.path();
     let caller = producer_by_role(bus, call, outcome, tenant).await?;
     send(bus, call, outcome, &caller, Run::Real).await
 }
 
 /// `POST /jwt/messages`.
-pub(crate) async fn publish_by_token(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
+async fn publish_by_token(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
     let caller = producer(bus, call, outcome, None).await?;
     send(bus, call, outcome, &caller, Run::Real).await
 }
 
 /// `POST /tenants/{tenant}/validate`.
-pub(crate) async fn validate(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
+async fn validate(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
     let [tenant] = call.path();
     let caller = producer(bus, call, outcome, Some(tenant)).await?;
     send(bus, call, outcome, &caller, Run::Dry).await
 }
 
 /// `POST /admin/tenants/{tenant}/producers/{producer}/validate`.
-pub(crate) async fn validate_as(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
+async fn validate_as(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
     let principal = authorized(bus, call, outcome).await?;
     let [tenant, producer] = call.path();
-    answer(
-        principal.validate_as(tenant, producer, &request(call)?).await?,
-        outcome,
-    )
+    let request = request(call)?;
+    let producer = principal.producer(tenant, producer, TryMessage).await?;
+    answer(producer.validate_as(&request).await?, outcome)
 }
 
 pub(crate) fn request(call: &Call) -> Result<PublishRequest, Refusal> {
@@ -94,7 +107,7 @@ fn answer(published: Published, outcome: &mut Outcome) -> Answer {
 }
 
 /// `GET /tenants/{tenant}/messages/{message_id}`.
-pub(crate) async fn state(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
+async fn state(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
     let [tenant, message_id] = call.path();
     let caller = producer(bus, call, outcome, Some(tenant)).await?;
     let status = bus.message_state(&caller, message_id).await?;

@@ -8,19 +8,33 @@ use storybus_core::domain::delivery::{Delivery, Settled};
 use storybus_core::domain::refusal::{Refusal, RefusalKind};
 use storybus_core::ops::pull::{MAX_BATCH, MAX_REASON, MAX_WAIT, ReceiveRequest};
 use storybus_core::ports::queues::MAX_VISIBILITY;
+use storybus_protocol::endpoint;
 use storybus_protocol::pull::{ReceivedMessage, Settlement, Unsettled};
 use storybus_protocol::{Violation, rule};
 
 use crate::answer::{Answer, json, messages};
-use crate::extract::{Call, Outcome, Query, consumer, object};
+use crate::body::object;
+use crate::extract::{Call, Outcome, consumer};
 use crate::members::{Members, fault, refuse_all};
+use crate::query::Query;
+use crate::route::{Handled, untyped};
 
 /// The longest receipt handle that is looked up, in bytes: a failed one is given back in the
 /// answer.
 const MAX_HANDLE: usize = 2048;
 
+pub(crate) fn routes() -> Vec<Handled> {
+    vec![
+        untyped!(endpoint::MessageReceive, receive),
+        untyped!(endpoint::MessageAck, acknowledge),
+        untyped!(endpoint::MessageNack, release),
+        untyped!(endpoint::MessageReject, reject),
+        untyped!(endpoint::SkillsList, skills),
+    ]
+}
+
 /// `GET …/messages?max=&wait=&visibility=&attempt=`.
-pub(crate) async fn receive(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
+async fn receive(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
     let caller = consumer(bus, call, outcome).await?;
     let mut query = Query::of(call);
     let mut request = ReceiveRequest {
@@ -81,7 +95,7 @@ fn received(delivery: Delivery) -> (ReceivedMessage<()>, Bytes) {
 }
 
 /// `POST …/ack`.
-pub(crate) async fn acknowledge(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
+async fn acknowledge(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
     let caller = consumer(bus, call, outcome).await?;
     let (handles, shape) = object(call, receipt_handles)?;
     refuse_all(shape, handles.faults())?;
@@ -90,7 +104,7 @@ pub(crate) async fn acknowledge(bus: &Bus, call: &Call, outcome: &mut Outcome) -
 }
 
 /// `POST …/nack`.
-pub(crate) async fn release(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
+async fn release(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
     let caller = consumer(bus, call, outcome).await?;
     let ((handles, delay), shape) = object(call, |members| {
         (receipt_handles(members), members.integer("delay_seconds"))
@@ -109,7 +123,7 @@ pub(crate) async fn release(bus: &Bus, call: &Call, outcome: &mut Outcome) -> An
 }
 
 /// `POST …/reject`.
-pub(crate) async fn reject(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
+async fn reject(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
     let caller = consumer(bus, call, outcome).await?;
     let ((handles, reason), shape) = object(call, |members| {
         let handles = receipt_handles(members);
@@ -126,7 +140,7 @@ pub(crate) async fn reject(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Ans
 }
 
 /// `GET …/skills`.
-pub(crate) async fn skills(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
+async fn skills(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
     let caller = consumer(bus, call, outcome).await?;
     let Role::Consumer(consumer) = &caller.connection.role else {
         return Err(Refusal::internal());

@@ -1,74 +1,76 @@
 //! A consumer's push endpoint: its signing secrets, its attempts, and the messages that wait for it.
 
-use http::StatusCode;
-use storybus_core::Bus;
+use storybus_core::domain::refusal::Refusal;
+use storybus_core::ops::admin::Page;
 use storybus_core::ops::push::Order;
+use storybus_core::ops::rights::QueueHandle;
+use storybus_protocol::endpoint;
+use storybus_protocol::endpoint::NoMembers;
+use storybus_protocol::push::{PushAttempt, PushSecret};
+use storybus_protocol::rights::{ManageWorkspace, Redeliver, ViewQueue};
 
-use crate::answer::{Answer, json, list, no_content};
-use crate::extract::{Call, Outcome, Query, authorized, no_members};
+use crate::answer::whole_list;
+use crate::route::{Handled, Input, typed};
 
-/// `GET …/push-secrets`.
-pub(crate) async fn secret_list(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
-    let principal = authorized(bus, call, outcome).await?;
-    let [tenant, id] = call.path();
-    list("secrets", principal.push_secret_list(tenant, id).await?, None)
+pub(crate) fn routes() -> Vec<Handled> {
+    vec![
+        typed(attempt_list),
+        typed(test),
+        typed(retry),
+        typed(dead_letter),
+        typed(secret_create),
+        typed(secret_list),
+        typed(secret_delete),
+    ]
 }
 
-/// `POST …/push-secrets`.
-pub(crate) async fn secret_create(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
-    let principal = authorized(bus, call, outcome).await?;
-    let [tenant, id] = call.path();
-    no_members(call)?;
-    json(
-        StatusCode::CREATED,
-        &principal.push_secret_create(tenant, id).await?,
-    )
+async fn attempt_list(
+    queue: QueueHandle<ViewQueue>,
+    input: Input<endpoint::PushAttemptList>,
+) -> Result<Page<PushAttempt>, Refusal> {
+    queue
+        .push_attempt_list(input.query.message_id)
+        .await
+        .map(whole_list)
 }
 
-/// `DELETE …/push-secrets/{secret}`.
-pub(crate) async fn secret_delete(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
-    let principal = authorized(bus, call, outcome).await?;
-    let [tenant, id, secret] = call.path();
-    principal.push_secret_delete(tenant, id, secret).await?;
-    Ok(no_content())
+async fn test(queue: QueueHandle<Redeliver>, _: Input<endpoint::PushTest>) -> Result<PushAttempt, Refusal> {
+    queue.push_test().await
 }
 
-/// `GET …/push-attempts?message_id=`.
-pub(crate) async fn attempt_list(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
-    let principal = authorized(bus, call, outcome).await?;
-    let [workspace, id] = call.path();
-    let mut query = Query::of(call);
-    let message = query.parsed("message_id", "must be a UUID", |text| text.parse().ok());
-    query.finish()?;
-    list(
-        "attempts",
-        principal.push_attempt_list(workspace, id, message).await?,
-        None,
-    )
+async fn retry(
+    queue: QueueHandle<Redeliver>,
+    input: Input<endpoint::PushRetry>,
+) -> Result<NoMembers, Refusal> {
+    queue.push_order(input.parsed_id(), Order::Retry).await?;
+    Ok(NoMembers {})
 }
 
-/// `POST …/pushes/{message_id}/retry`.
-pub(crate) async fn retry(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
-    place(bus, call, outcome, Order::Retry).await
+async fn dead_letter(
+    queue: QueueHandle<Redeliver>,
+    input: Input<endpoint::PushDeadLetter>,
+) -> Result<NoMembers, Refusal> {
+    queue.push_order(input.parsed_id(), Order::DeadLetter).await?;
+    Ok(NoMembers {})
 }
 
-/// `POST …/pushes/{message_id}/dead-letter`.
-pub(crate) async fn dead_letter(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
-    place(bus, call, outcome, Order::DeadLetter).await
+async fn secret_create(
+    queue: QueueHandle<ManageWorkspace>,
+    _: Input<endpoint::PushSecretCreate>,
+) -> Result<PushSecret, Refusal> {
+    queue.push_secret_create().await
 }
 
-async fn place(bus: &Bus, call: &Call, outcome: &mut Outcome, order: Order) -> Answer {
-    let principal = authorized(bus, call, outcome).await?;
-    let [workspace, id, message] = call.path();
-    no_members(call)?;
-    principal.push_order(workspace, id, message, order).await?;
-    json(StatusCode::ACCEPTED, &serde_json::json!({}))
+async fn secret_list(
+    queue: QueueHandle<ManageWorkspace>,
+    _: Input<endpoint::PushSecretList>,
+) -> Result<Page<PushSecret>, Refusal> {
+    Ok(whole_list(queue.push_secret_list()))
 }
 
-/// `POST …/push-tests`.
-pub(crate) async fn test(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
-    let principal = authorized(bus, call, outcome).await?;
-    let [workspace, id] = call.path();
-    no_members(call)?;
-    json(StatusCode::OK, &principal.push_test(workspace, id).await?)
+async fn secret_delete(
+    queue: QueueHandle<ManageWorkspace>,
+    input: Input<endpoint::PushSecretDelete>,
+) -> Result<(), Refusal> {
+    queue.push_secret_delete(input.parsed_id()).await
 }

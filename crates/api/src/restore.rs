@@ -3,16 +3,31 @@
 use http::{HeaderMap, StatusCode};
 use storybus_core::Bus;
 use storybus_core::domain::refusal::{Refusal, RefusalKind};
+use storybus_core::ops::rights::{BusHandle, WorkspaceHandle};
+use storybus_inspect::Inspector;
 use storybus_protocol::batch::MAX_LINES;
-use storybus_protocol::restore::{KNOWN_RESTORE, RestoreCheck, STORY_EPOCHS};
+use storybus_protocol::endpoint;
+use storybus_protocol::restore::{KNOWN_RESTORE, RestoreCheck, RestoreStatus, STORY_EPOCHS};
+use storybus_protocol::rights::{ManageBus, ManageWorkspace, ViewWorkspace};
 use storybus_protocol::rule;
 
-use crate::answer::{Answer, json, no_content};
-use crate::extract::{Call, Outcome, authorized, inspecting, no_members, optional_object, producer};
+use crate::answer::{Answer, json};
+use crate::body::optional_object;
+use crate::extract::{Call, Outcome, producer};
 use crate::members::refuse_all;
+use crate::route::{Handled, Input, typed, untyped};
+
+pub(crate) fn routes() -> Vec<Handled> {
+    vec![
+        untyped!(endpoint::RestoreCheck, check),
+        typed(status),
+        typed(close),
+        typed(resume),
+    ]
+}
 
 /// `POST /jwt/restore-check`.
-pub(crate) async fn check(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
+async fn check(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
     let caller = producer(bus, call, outcome, None).await?;
     let (check, shape) = optional_object(call, |members| {
         let known_restore = members.count("known_restore").unwrap_or(0);
@@ -23,28 +38,22 @@ pub(crate) async fn check(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answ
     json(StatusCode::OK, &bus.restore_check(&caller, check).await?)
 }
 
-/// `GET /admin/tenants/{tenant}/restore`.
-pub(crate) async fn status(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
-    let inspector = inspecting(bus, call, outcome).await?;
-    let [tenant] = call.path();
-    json(StatusCode::OK, &inspector.restore_status(tenant).await?)
+async fn status(
+    workspace: WorkspaceHandle<ViewWorkspace>,
+    _: Input<endpoint::RestoreStatus>,
+) -> Result<RestoreStatus, Refusal> {
+    Inspector::new(workspace).restore_status().await
 }
 
-/// `POST /admin/tenants/{tenant}/restore/close`.
-pub(crate) async fn close(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
-    let principal = authorized(bus, call, outcome).await?;
-    let [tenant] = call.path();
-    no_members(call)?;
-    principal.restore_close(tenant).await?;
-    Ok(no_content())
+async fn close(
+    workspace: WorkspaceHandle<ManageWorkspace>,
+    _: Input<endpoint::RestoreClose>,
+) -> Result<(), Refusal> {
+    workspace.restore_close().await
 }
 
-/// `POST /admin/restore/resume`.
-pub(crate) async fn resume(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
-    let principal = authorized(bus, call, outcome).await?;
-    no_members(call)?;
-    principal.restore_resume().await?;
-    Ok(no_content())
+async fn resume(bus: BusHandle<ManageBus>, _: Input<endpoint::RestoreResume>) -> Result<(), Refusal> {
+    bus.restore_resume().await
 }
 
 /// The restore that the producer of a publish knows, if it says so.

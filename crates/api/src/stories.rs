@@ -1,19 +1,34 @@
 //! Stories and their messages.
 
-use http::StatusCode;
-use storybus_core::Bus;
 use storybus_core::domain::archived::Head;
+use storybus_core::domain::refusal::Refusal;
+use storybus_core::ops::admin::Page;
+use storybus_core::ops::rights::WorkspaceHandle;
+use storybus_core::ops::story::new_owner;
 use storybus_core::ports::stories::NamedStory;
+use storybus_inspect::Inspector;
 use storybus_inspect::history::{ActivityQuery, MarkedStory, StoryFilter, TitledStory};
 use storybus_protocol::admin::{
-    HandoverMembers, RefusalsDismissed, Story, StoryEvent, StoryMessage, StoryOwner, StoryReset,
-    StoryTimeline, StoryTrouble, TimelineStory,
+    RefusalsDismissed, Story, StoryEvent, StoryMessage, StoryOwner, StoryReset, StoryStatus, StoryTimeline,
+    StoryTrouble, TimelineStory,
 };
+use storybus_protocol::endpoint;
+use storybus_protocol::rights::{RepairStory, ViewActivity, ViewWorkspace};
 
-use crate::answer::{Answer, json, list};
-use crate::extract::{Call, Outcome, Query, authorized, inspecting, object, page};
 use crate::history::activity;
-use crate::members::refuse_all;
+use crate::route::{Handled, Input, checked, typed};
+
+pub(crate) fn routes() -> Vec<Handled> {
+    vec![
+        typed(list),
+        typed(timeline),
+        typed(reset),
+        typed(dismiss_refusals),
+        checked(|input| new_owner(&input.body).map(drop), hand_over),
+        typed(history),
+        typed(status),
+    ]
+}
 
 /// How many refusals the status of a story lists.
 const MAX_REFUSALS: usize = 5;
@@ -74,119 +89,104 @@ pub(crate) fn story_message(head: Head) -> StoryMessage {
     }
 }
 
-/// `GET …/stories?search=&mark=`: the newest story first.
-pub(crate) async fn story_list(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
-    let inspector = inspecting(bus, call, outcome).await?;
-    let [tenant] = call.path();
-    let mut query = Query::of(call);
-    let (after, limit, search) = (
-        query.text("after"),
-        query.limit(),
-        query.text("search").unwrap_or_default(),
-    );
-    let names = StoryTrouble::FILTERS.map(StoryTrouble::name).join(", ");
-    let mark = query.parsed("mark", &format!("one of {names}"), StoryTrouble::filter_named);
-    query.finish()?;
-    if let Some(mark) = mark {
-        let mut filter = StoryFilter::default();
-        filter.search = &search;
-        let found = inspector
-            .marked_stories(tenant, mark, &filter, after.as_deref(), limit)
-            .await?;
-        return list("stories", found.entries.into_iter().map(marked), found.next);
-    }
-    let found = inspector
-        .story_search(tenant, &search, after.as_deref(), limit)
-        .await?;
-    list("stories", found.entries.into_iter().map(titled), found.next)
+async fn list(
+    workspace: WorkspaceHandle<ViewWorkspace>,
+    input: Input<endpoint::StoryList>,
+) -> Result<Page<Story>, Refusal> {
+    let (inspector, query) = (Inspector::new(workspace), input.query);
+    let (search, after) = (query.search.unwrap_or_default(), query.after.as_deref());
+    let Some(mark) = query.mark else {
+        return Ok(inspector
+            .story_search(&search, after, query.limit.0)
+            .await?
+            .map(titled));
+    };
+    let mut filter = StoryFilter::default();
+    filter.search = &search;
+    Ok(inspector
+        .marked_stories(mark, &filter, after, query.limit.0)
+        .await?
+        .map(marked))
 }
 
-/// `GET …/stories/{story}`: a story with what was published about it.
-pub(crate) async fn story_get(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
-    let inspector = inspecting(bus, call, outcome).await?;
-    let [tenant, story_id] = call.path();
-    let (after, limit) = page(call)?;
-    let found = inspector
-        .story_timeline(tenant, story_id, after.as_deref(), limit)
+async fn timeline(
+    workspace: WorkspaceHandle<ViewWorkspace>,
+    input: Input<endpoint::StoryGet>,
+) -> Result<StoryTimeline, Refusal> {
+    let found = Inspector::new(workspace)
+        .story_timeline(&input.id, input.query.after.as_deref(), input.query.limit.0)
         .await?;
-    let story_id = story_id.to_owned();
-    let timeline = StoryTimeline {
+    Ok(StoryTimeline {
         story: match found.story {
             Some(named) => TimelineStory::Known(Story {
-                story_id: Some(story_id),
+                story_id: Some(input.id),
                 ..story(named, found.is_takedown_interrupted)
             }),
-            None => TimelineStory::Named { story_id },
+            None => TimelineStory::Named { story_id: input.id },
         },
         messages: found.messages.entries.into_iter().map(story_message).collect(),
         next: found.messages.next,
-    };
-    json(StatusCode::OK, &timeline)
+    })
 }
 
-/// `POST …/stories/{story}/reset`.
-pub(crate) async fn reset(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
-    let principal = authorized(bus, call, outcome).await?;
-    let [tenant, story_id] = call.path();
-    principal.story_reset(tenant, story_id).await?;
-    json(StatusCode::OK, &StoryReset::new(story_id.to_owned()))
+async fn reset(
+    workspace: WorkspaceHandle<RepairStory>,
+    input: Input<endpoint::StoryReset>,
+) -> Result<StoryReset, Refusal> {
+    workspace.story_reset(&input.id).await?;
+    Ok(StoryReset::new(input.id))
 }
 
-/// `POST …/stories/{story}/dismiss-refusals`.
-pub(crate) async fn dismiss_refusals(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
-    let principal = authorized(bus, call, outcome).await?;
-    let [tenant, story_id] = call.path();
-    principal.story_dismiss_refusals(tenant, story_id).await?;
-    json(StatusCode::OK, &RefusalsDismissed::new(story_id.to_owned()))
+async fn dismiss_refusals(
+    workspace: WorkspaceHandle<RepairStory>,
+    input: Input<endpoint::StoryDismissRefusals>,
+) -> Result<RefusalsDismissed, Refusal> {
+    workspace.story_dismiss_refusals(&input.id).await?;
+    Ok(RefusalsDismissed::new(input.id))
 }
 
-/// `POST …/stories/{story}/handover`.
-pub(crate) async fn hand_over(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
-    let principal = authorized(bus, call, outcome).await?;
-    let [tenant, story_id] = call.path();
-    let (members, shape) = object(call, |members| members.request::<HandoverMembers>())?;
-    refuse_all(shape, Vec::new())?;
-    let owner = principal.story_hand_over(tenant, story_id, &members).await?;
-    json(StatusCode::OK, &StoryOwner::new(story_id.to_owned(), owner))
+async fn hand_over(
+    workspace: WorkspaceHandle<RepairStory>,
+    input: Input<endpoint::StoryHandOver>,
+) -> Result<StoryOwner, Refusal> {
+    let owner = workspace.story_hand_over(&input.id, &input.body).await?;
+    Ok(StoryOwner::new(input.id, owner))
 }
 
-/// `GET …/story-history?story_id=&before=`: the newest message first.
-pub(crate) async fn story_history(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
-    let inspector = inspecting(bus, call, outcome).await?;
-    let [tenant] = call.path();
-    let mut query = Query::of(call);
-    let (story_id, before) = (query.required("story_id"), query.text("before"));
-    query.finish()?;
-    let found = inspector
-        .story_history(tenant, &story_id, before.as_deref())
-        .await?
-        .events;
-    let events = found.entries.into_iter().map(|found| StoryEvent {
+async fn history(
+    workspace: WorkspaceHandle<ViewWorkspace>,
+    input: Input<endpoint::StoryHistory>,
+) -> Result<Page<StoryEvent>, Refusal> {
+    let endpoint::StoryHistoryQuery { story_id, before } = input.query;
+    let history = Inspector::new(workspace)
+        .story_history(&story_id, before.as_deref())
+        .await?;
+    Ok(history.events.map(|found| StoryEvent {
         message: story_message(found.head),
         consumers: found.consumers,
         phase: found.phase,
         previous: found.previous,
         changes: found.changes,
         more_changes: found.more_changes,
-    });
-    list("events", events, found.next)
+    }))
 }
 
-/// `GET …/story-status?story_id=`.
-pub(crate) async fn status(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
-    let inspector = inspecting(bus, call, outcome).await?;
-    let [tenant] = call.path();
-    let mut query = Query::of(call);
-    let story_id = query.required("story_id");
-    query.finish()?;
-    let mut status = inspector.story_status(tenant, &story_id).await?;
+async fn status(
+    workspace: WorkspaceHandle<ViewWorkspace>,
+    input: Input<endpoint::StoryStatus>,
+) -> Result<StoryStatus, Refusal> {
+    let (story_id, publishes) = (
+        input.query.story_id,
+        Inspector::new(workspace.with(ViewActivity)?),
+    );
+    let mut status = Inspector::new(workspace).story_status(&story_id).await?;
     let refused = ActivityQuery {
         id: Some(&story_id),
         accepted: Some(false),
         limit: MAX_REFUSALS,
         ..ActivityQuery::default()
     };
-    let refusals = inspector.activity_list(tenant, &refused).await?.entries;
+    let refusals = publishes.activity_list(&refused).await?.entries;
     status.refusals = refusals.into_iter().map(activity).collect();
-    json(StatusCode::OK, &status)
+    Ok(status)
 }

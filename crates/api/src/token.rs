@@ -17,11 +17,13 @@ use storybus_core::ops::token::{
     SCOPE_ADMIN, SCOPE_CONSUME, SCOPE_PUBLISH, TokenAnswer, TokenRefusal, TokenRequest,
 };
 use storybus_core::ports::StoreError;
+use storybus_protocol::endpoint;
 use storybus_protocol::{batch, rule};
 
 use crate::answer::{Answer, json};
 use crate::extract::{Call, Iam, Outcome, base_url, check_encoding, decode};
 use crate::refusal::TokenError;
+use crate::route::{Handled, untyped};
 
 /// The largest form, in bytes: ids and secrets are short.
 const MAX_FORM: usize = 16 * 1024;
@@ -32,10 +34,19 @@ const BASE64: GeneralPurpose = GeneralPurpose::new(
     GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent),
 );
 
+pub(crate) fn routes() -> Vec<Handled> {
+    vec![
+        untyped!(endpoint::TokenIssue, issue),
+        untyped!(endpoint::TokenIssueSigned, issue_by_role),
+        untyped!(endpoint::KeysShow, keys),
+        untyped!(endpoint::MetadataShow, metadata),
+    ]
+}
+
 /// `GET /.well-known/oauth-authorization-server`: how to log in (RFC 8414). There is no OpenID
 /// document next to it, because Spring would read that one first, and fail without the log-in page
 /// that it must name.
-pub(crate) async fn metadata(bus: &Bus, call: &Call, _: &mut Outcome) -> Answer {
+async fn metadata(bus: &Bus, call: &Call, _: &mut Outcome) -> Answer {
     let issuer = bus.settings().issuer.clone().or_else(|| base_url(&call.headers));
     let issuer = issuer.ok_or_else(|| {
         Refusal::policy(
@@ -59,7 +70,7 @@ pub(crate) async fn metadata(bus: &Bus, call: &Call, _: &mut Outcome) -> Answer 
 
 /// `GET /.well-known/jwks.json`: the keys that sign access tokens. Caches may keep them for 5
 /// minutes, as the bus does.
-pub(crate) async fn keys(bus: &Bus, _: &Call, _: &mut Outcome) -> Answer {
+async fn keys(bus: &Bus, _: &Call, _: &mut Outcome) -> Answer {
     let keys = bus.jwks().await.map_err(|error| {
         tracing::error!(%error, "no keys to show");
         match error {
@@ -77,13 +88,13 @@ pub(crate) async fn keys(bus: &Bus, _: &Call, _: &mut Outcome) -> Answer {
 }
 
 /// `POST /oauth/token`.
-pub(crate) async fn issue(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
+async fn issue(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
     let granted = grant(bus, call, outcome).await;
     answer(granted, outcome)
 }
 
 /// `POST /iam/token`: the same for an operator, with an AWS signature instead of a secret.
-pub(crate) async fn issue_by_role(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
+async fn issue_by_role(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
     let granted = grant_by_role(bus, call, outcome).await;
     answer(granted, outcome)
 }

@@ -123,6 +123,11 @@ impl Connection {
         }
     }
 
+    /// Whether its paths are below those of a producer or a consumer.
+    pub(crate) fn is_below_client(&self) -> bool {
+        self.root != Below::Base
+    }
+
     /// Reads a story's last snapshot as a producer or a consumer.
     pub(crate) async fn snapshot(&self, story_id: &str) -> Result<Option<String>, Error> {
         let path = format!("stories/{}/snapshot", percent_encoded(story_id));
@@ -130,7 +135,7 @@ impl Connection {
             below: Below::Workspace,
             ..Call::new(Method::GET, &path, b"")
         };
-        snapshot_of(self.until_final(&call, true).await)
+        snapshot_of(self.until_final(&call, true).await.map(|reply| reply.body))
     }
 
     /// A random name of 32 hexadecimal digits.
@@ -275,12 +280,12 @@ impl Connection {
 }
 
 /// The envelope in an answer, or `None` if the bus has none.
-pub(crate) fn snapshot_of(reply: Result<Reply, Error>) -> Result<Option<String>, Error> {
-    match reply {
+pub(crate) fn snapshot_of(body: Result<Vec<u8>, Error>) -> Result<Option<String>, Error> {
+    match body {
         Err(Error::Rejected(rejection)) if rejection.has(rule::STORY_NOT_FOUND) => Ok(None),
         Err(error) => Err(error),
         // Something else, such as a proxy's login page, must not pass for the snapshot.
-        Ok(reply) => match String::from_utf8(reply.body) {
+        Ok(body) => match String::from_utf8(body) {
             Ok(envelope) if is_object(envelope.as_bytes()) => Ok(Some(envelope)),
             _ => Err(Error::NotABus(
                 "the answer did not come from a bus; is the URL right?".to_owned(),

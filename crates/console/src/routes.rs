@@ -4,8 +4,8 @@ use futures::future::BoxFuture;
 use http::StatusCode;
 use storybus_core::domain::refusal::{Refusal, RefusalKind};
 use storybus_core::ops::admin::changed_meanwhile;
-use storybus_core::ops::rights::Action;
 use storybus_core::ops::session::RoleMapping;
+use storybus_protocol::rights::Action;
 use storybus_protocol::rule;
 
 use crate::link::Link;

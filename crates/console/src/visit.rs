@@ -1,16 +1,16 @@
 //! A request of a person who is signed in. Templates know it as `v`.
 
 use std::ops::Deref;
-use storybus_inspect::Inspector;
 
 use storybus_core::domain::connection::{Role, Workspace};
 use storybus_core::domain::refusal::Refusal;
 use storybus_core::domain::time::Millis;
 use storybus_core::ops::Caller;
 use storybus_core::ops::admin::MAX_PAGE;
-use storybus_core::ops::rights::{Action, Principal};
+use storybus_core::ops::rights::{Principal, QueueHandle, WorkspaceHandle};
 use storybus_core::ops::session::{Access, Session};
-use storybus_protocol::rights::OperatorRole;
+use storybus_inspect::Inspector;
+use storybus_protocol::rights::{Action, OperatorRole, Right, ViewAccount};
 
 use crate::cookies;
 use crate::link::Link;
@@ -25,8 +25,6 @@ pub(crate) struct Visit {
     pub(crate) session: Session,
     /// The operations of the core, with this person's rights.
     pub(crate) principal: Principal,
-    /// The views, with the same rights.
-    pub(crate) inspector: Inspector,
     /// The workspaces that the person may see, by name.
     pub(crate) workspaces: Vec<Workspace>,
     pub(crate) zone: Zone,
@@ -46,7 +44,13 @@ impl Visit {
     pub(crate) async fn begin(request: Request, session: Session) -> Result<Self, Refusal> {
         let principal = request.bus.as_person(&session);
         let mut workspaces = match &session.access {
-            Access::Operator(_) => principal.tenant_list(None, MAX_PAGE).await?.entries,
+            Access::Operator(_) => {
+                principal
+                    .whole_bus(ViewAccount)?
+                    .tenant_list(None, MAX_PAGE)
+                    .await?
+                    .entries
+            }
             Access::Producer(caller) | Access::Consumer(caller) => vec![caller.workspace.as_ref().clone()],
         };
         workspaces.sort_by_cached_key(|workspace| workspace.name.to_lowercase());
@@ -59,7 +63,6 @@ impl Visit {
             request,
             session,
             workspaces,
-            inspector: Inspector::new(principal.clone()),
             principal,
         })
     }
@@ -70,6 +73,32 @@ impl Visit {
             .get("w")
             .or(self.workspaces.first().map(|w| w.id.as_str()))
             .unwrap_or_default()
+    }
+
+    /// The workspace in the address, if the person has this right there.
+    pub(crate) async fn workspace<R: Right>(&self, right: R) -> Result<WorkspaceHandle<R>, Refusal> {
+        self.principal.workspace(self.tenant(), right).await
+    }
+
+    /// Its health and history.
+    pub(crate) async fn views<R: Right>(&self, right: R) -> Result<Inspector<R>, Refusal> {
+        self.views_of(self.tenant(), right).await
+    }
+
+    pub(crate) async fn views_of<R: Right>(
+        &self,
+        workspace: &str,
+        right: R,
+    ) -> Result<Inspector<R>, Refusal> {
+        self.principal
+            .workspace(workspace, right)
+            .await
+            .map(Inspector::new)
+    }
+
+    /// The consumer in the address, if the person has this right to it.
+    pub(crate) async fn queue<R: Right>(&self, right: R) -> Result<QueueHandle<R>, Refusal> {
+        self.principal.queue(self.tenant(), self.id(), right).await
     }
 
     pub(crate) fn workspace_name<'a>(&'a self, id: &'a str) -> &'a str {

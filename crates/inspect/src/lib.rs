@@ -10,4 +10,4 @@ mod inspector;
 mod memo_kinds;
 mod reader;
 
-pub use inspector::Inspector;
+pub use inspector::{Inspector, findings, health_of};

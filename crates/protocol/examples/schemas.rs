@@ -1,34 +1,45 @@
-//! Prints the JSON schemas of the wire types, from which `site/generate-reference` writes those of
+//! Prints the endpoints and the JSON schemas of their types, from which `site/generate-reference` writes
 //! `docs/openapi.json`.
 
 use std::io;
 
+use schemars::SchemaGenerator;
 use schemars::generate::SchemaSettings;
-use storybus_protocol::admin::*;
-use storybus_protocol::health::{BusHealth, FindingList, Health, ProducerHealth};
-use storybus_protocol::pull::Received;
-use storybus_protocol::push::{PushAttempt, PushSecret};
-use storybus_protocol::restore::{NewestRestore, RestoreStatus};
+use serde_json::{Value, json};
+use storybus_protocol::endpoint::{Declaration, declarations};
+use storybus_protocol::rights::RoleScope;
 
-type JsonObject = serde_json::Map<String, serde_json::Value>;
+fn describe(endpoint: &Declaration, generator: &mut SchemaGenerator) -> Value {
+    let [query, request, answer] = (endpoint.schemas)(generator);
+    let role = endpoint.action.map(|action| match action.requirement() {
+        (role, RoleScope::AllWorkspaces, _) => format!("{role} of all workspaces"),
+        (role, ..) => role.to_string(),
+    });
+    json!({
+        "name": endpoint.name,
+        "comment": endpoint.comment,
+        "method": endpoint.method,
+        "prefix": endpoint.prefix,
+        "path": endpoint.path,
+        "role": role,
+        "query": query,
+        "request": request,
+        "answer": answer,
+        "entries": endpoint.entries,
+        "status": endpoint.status,
+        "returns": endpoint.returns,
+        "tag": endpoint.tag,
+        "refusals": endpoint.refusals,
+        "is_body_optional": endpoint.is_body_optional,
+        "own": endpoint.own,
+        "login": endpoint.login,
+        "function": endpoint.function,
+    })
+}
 
 fn main() -> serde_json::Result<()> {
     let mut generator = SchemaSettings::draft2020_12().for_serialize().into_generator();
-    macro_rules! describe {
-        ($($type:ty,)*) => { $(generator.subschema_for::<$type>();)* };
-    }
-    // Each brings the types of its members.
-    describe! {
-        Tenant, TenantMembers, Limits, Ticket, Secret, IssuedSecret, AuditEntry<JsonObject>,
-        Producer, ProducerMembers, Issued<Producer>, Activity, RuleCounts, MessageTrace,
-        Consumer, ConsumerMembers, Issued<Consumer>, Health, PushAttempt, PushSecret,
-        Operator, OperatorMembers, Issued<Operator>,
-        Received<JsonObject>, Purged, DeadLetter<JsonObject>, DeadLetterGroup, DeadLettersDeleted,
-        Job, RedriveMembers, RedrivePreview, ReplayMembers, ReplayPreview, Erasure, ErasurePreview,
-        NewestRestore, RestoreStatus,
-        Story, StoryEvent, StoryReset, RefusalsDismissed, StoryOwner, HandoverMembers, Difference,
-        BusHealth, ProducerHealth, StoryStatus, FindingList, PurgePreview,
-        ArchivedMessage<JsonObject>, DeadLetterOrder,
-    }
-    serde_json::to_writer(io::stdout(), generator.definitions())
+    let endpoints = Vec::from_iter(declarations().map(|endpoint| describe(endpoint, &mut generator)));
+    let all = json!({"endpoints": endpoints, "types": generator.definitions()});
+    serde_json::to_writer(io::stdout(), &all)
 }

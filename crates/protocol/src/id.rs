@@ -18,6 +18,9 @@ impl fmt::Display for InvalidId {
 
 impl std::error::Error for InvalidId {}
 
+/// An id from a request. The operation decides how to refuse a malformed one, and after which other checks.
+pub type Parsed<T> = Result<T, InvalidId>;
+
 /// Longest id that is looked up at all.
 const MAX_LEN: usize = 64;
 

@@ -8,6 +8,7 @@ pub mod batch;
 pub mod breaker;
 pub mod client_setup;
 pub mod demo;
+pub mod endpoint;
 mod failing;
 pub mod finding;
 pub mod given_path;

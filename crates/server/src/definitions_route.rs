@@ -15,18 +15,19 @@ use serde_json::{Value, json};
 use storybus_api::{Body, MAX_BODY, Outcome};
 use storybus_core::Bus;
 use storybus_core::domain::refusal::Refusal;
-use storybus_core::ops::admin::{ConnectionPath, Fixed, MAX_PAGE, members_of, settings_of};
-use storybus_core::ops::rights::{self, Principal};
+use storybus_core::ops::admin::{Fixed, MAX_PAGE, members_of, settings_of};
+use storybus_core::ops::rights::{Principal, SecretsHandle};
+use storybus_definitions::{
+    Created, Definitions, Entry, Existing, FIXED_ROUTE, Failed, Kind, Registry, Settings, plan, request,
+};
 use storybus_protocol::admin::{ClientSecret, Limits, Tenant};
 use storybus_protocol::id::ConnectionId;
+use storybus_protocol::rights::{ControlQueue, ManageBus, ManageWorkspace, ViewAccount, ViewWorkspace};
 use storybus_sqlite::Store;
 use tokio::sync::Mutex;
 
 use crate::first_start::said;
 use crate::layers::bearer_token;
-use storybus_definitions::{
-    Created, Definitions, Entry, Existing, FIXED_ROUTE, Failed, Kind, Registry, Settings, plan, request,
-};
 
 pub(crate) fn describe(failed: Failed<anyhow::Error>) -> anyhow::Error {
     match failed {
@@ -49,8 +50,8 @@ pub(crate) async fn admin_of_all(
     headers: &HeaderMap,
 ) -> Result<(Principal, ConnectionId), Refusal> {
     let (principal, operator) = bus.as_operator(bearer_token(headers)).await?;
-    principal.authorize(rights::Action::ManageBus, "", "")?;
-    Ok((principal, operator.id))
+    principal.authorize(storybus_protocol::rights::Action::ManageBus, "", "")?;
+    Ok((principal, operator))
 }
 
 async fn answer(
@@ -131,6 +132,17 @@ impl<'a> Local<'a> {
         }
     }
 
+    async fn secrets(&self, client: &Existing) -> Result<SecretsHandle> {
+        let (kind, workspace) = (
+            client.id.parse::<ConnectionId>()?.kind(),
+            client.tenant.as_deref(),
+        );
+        self.principal
+            .secrets(kind, workspace.unwrap_or_default(), &client.id)
+            .await
+            .map_err(said)
+    }
+
     /// Ids with their settings, and where the next page starts.
     async fn page(
         &self,
@@ -140,16 +152,37 @@ impl<'a> Local<'a> {
     ) -> Result<(Vec<(String, Settings)>, Option<String>), Refusal> {
         let page = match kind {
             Kind::Workspace => {
-                let page = self.principal.tenant_list(after, MAX_PAGE).await?;
+                let page = self
+                    .principal
+                    .whole_bus(ViewAccount)?
+                    .tenant_list(after, MAX_PAGE)
+                    .await?;
                 let entries = page
                     .entries
                     .into_iter()
                     .map(|w| (w.id.to_string(), members_of(&Tenant::from(w))));
                 return Ok((entries.collect(), page.next));
             }
-            Kind::Producer => self.principal.producer_list(tenant, after, MAX_PAGE).await?,
-            Kind::Consumer => self.principal.consumer_list(tenant, after, MAX_PAGE).await?,
-            Kind::Operator => self.principal.operator_list(after, MAX_PAGE).await?,
+            Kind::Producer => {
+                self.principal
+                    .workspace(tenant, ViewWorkspace)
+                    .await?
+                    .producer_list(after, MAX_PAGE)
+                    .await?
+            }
+            Kind::Consumer => {
+                self.principal
+                    .workspace(tenant, ViewWorkspace)
+                    .await?
+                    .consumer_list(after, MAX_PAGE)
+                    .await?
+            }
+            Kind::Operator => {
+                self.principal
+                    .whole_bus(ManageBus)?
+                    .operator_list(after, MAX_PAGE)
+                    .await?
+            }
         };
         let entries = page
             .entries
@@ -157,14 +190,6 @@ impl<'a> Local<'a> {
             .map(|client| Ok((client.id.to_string(), settings_of(client)?)));
         Ok((entries.collect::<Result<_, Refusal>>()?, page.next))
     }
-}
-
-fn path(client: &Existing) -> Result<ConnectionPath<'_>> {
-    Ok(ConnectionPath {
-        kind: client.id.parse::<ConnectionId>()?.kind(),
-        tenant: client.tenant.as_deref(),
-        id: &client.id,
-    })
 }
 
 #[async_trait]
@@ -184,12 +209,7 @@ impl Registry for Local<'_> {
     }
 
     async fn can_log_in(&mut self, client: &Existing) -> Result<bool> {
-        Ok(!self
-            .principal
-            .secret_list(&path(client)?)
-            .await
-            .map_err(said)?
-            .is_empty())
+        Ok(!self.secrets(client).await?.secret_list().is_empty())
     }
 
     async fn list(&mut self, kind: Kind, tenant: Option<&str>) -> Result<Vec<Existing>> {
@@ -221,6 +241,8 @@ impl Registry for Local<'_> {
             Kind::Workspace => {
                 let created = self
                     .principal
+                    .whole_bus(ManageBus)
+                    .map_err(said)?
                     .tenant_create_fixed(&request(settings)?, fixed)
                     .await;
                 let id = created.map_err(said)?.id.into();
@@ -228,16 +250,24 @@ impl Registry for Local<'_> {
             }
             Kind::Producer => {
                 self.principal
-                    .producer_create_fixed(tenant, &request(settings)?, fixed)
+                    .workspace(tenant, ManageBus)
+                    .await
+                    .map_err(said)?
+                    .producer_create_fixed(&request(settings)?, fixed)
                     .await
             }
             Kind::Consumer => self
                 .principal
-                .consumer_create_fixed(tenant, &request(settings)?, fixed)
+                .workspace(tenant, ManageBus)
+                .await
+                .map_err(said)?
+                .consumer_create_fixed(&request(settings)?, fixed)
                 .await
                 .map(|created| created.written),
             Kind::Operator => {
                 self.principal
+                    .whole_bus(ManageBus)
+                    .map_err(said)?
                     .operator_create_fixed(&request(settings)?, fixed)
                     .await
             }
@@ -255,22 +285,34 @@ impl Registry for Local<'_> {
         let updated = match changed.kind {
             Kind::Workspace => self
                 .principal
-                .tenant_update(id, &request(settings)?)
+                .workspace(id, ManageWorkspace)
+                .await
+                .map_err(said)?
+                .tenant_update(&request(settings)?)
                 .await
                 .map(drop),
             Kind::Producer => self
                 .principal
-                .producer_update(tenant, id, &request(settings)?)
+                .producer(tenant, id, ManageWorkspace)
+                .await
+                .map_err(said)?
+                .producer_update(&request(settings)?)
                 .await
                 .map(drop),
             Kind::Consumer => self
                 .principal
-                .consumer_update(tenant, id, &request(settings)?)
+                .queue(tenant, id, ControlQueue)
+                .await
+                .map_err(said)?
+                .consumer_update(&request(settings)?)
                 .await
                 .map(drop),
             Kind::Operator => self
                 .principal
-                .operator_update(id, &request(settings)?)
+                .operator(id)
+                .await
+                .map_err(said)?
+                .operator_update(&request(settings)?)
                 .await
                 .map(drop),
         };
@@ -278,15 +320,17 @@ impl Registry for Local<'_> {
     }
 
     async fn has_secret(&mut self, client: &Existing, secret: &ClientSecret) -> Result<bool> {
-        self.bus
-            .secret_matches(&path(client)?, &secret.0)
+        self.secrets(client)
+            .await?
+            .secret_matches(&secret.0)
             .await
             .map_err(said)
     }
 
     async fn set_secret(&mut self, client: &Existing, secret: &ClientSecret) -> Result<()> {
-        self.principal
-            .secret_replace(&path(client)?, &secret.0)
+        self.secrets(client)
+            .await?
+            .secret_replace(&secret.0)
             .await
             .map_err(said)
     }

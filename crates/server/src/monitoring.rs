@@ -14,8 +14,10 @@ use storybus_api::Outcome;
 use storybus_core::Bus;
 use storybus_core::domain::networks::Networks;
 use storybus_core::domain::refusal::{Refusal, RefusalKind};
-use storybus_core::ops::rights::Action;
 use storybus_core::ports::AuditLog as _;
+use storybus_host::listener::Certificate;
+use storybus_host::process::METRICS_TYPE;
+use storybus_protocol::rights::Action;
 use storybus_protocol::rule;
 use storybus_sqlite::Store;
 use tokio::sync::Mutex;
@@ -25,8 +27,6 @@ use crate::layers::{DirectPeer, bearer_token};
 use crate::metrics::Metrics;
 use crate::refusals;
 use crate::store_metrics;
-use storybus_host::listener::Certificate;
-use storybus_host::process::METRICS_TYPE;
 
 /// How long the store may take to show that it works.
 const CHECK_TIME: Duration = Duration::from_secs(2);

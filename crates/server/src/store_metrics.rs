@@ -16,6 +16,7 @@ use storybus_host::listener::Certificate;
 use storybus_inspect::health::{RefusedKill, refused_kills, traffic};
 use storybus_protocol::health::{BusHealth, ProducerHealth};
 use storybus_protocol::push::{PushState, PushStatus};
+use storybus_protocol::rights::{ViewAccount, ViewQueue, ViewWorkspace};
 use storybus_sqlite::{Store, StoreHealth};
 use tokio::time::timeout;
 
@@ -129,11 +130,15 @@ async fn count(bus: &Bus, queues: &mut Vec<Counted>) -> Result<bool, Refusal> {
     let consumers = consumers::list(bus, QUEUES_SHOWN + 1).await?;
     let complete = consumers.len() <= QUEUES_SHOWN;
     for consumer in consumers.into_iter().take(QUEUES_SHOWN) {
-        match bus
-            .as_host()
-            .consumer_queue(consumer.workspace.id.as_str(), consumer.connection.id.as_str())
-            .await
-        {
+        let (workspace, id) = (consumer.workspace.id.as_str(), consumer.connection.id.as_str());
+        let counted = async {
+            bus.as_host()
+                .queue(workspace, id, ViewQueue)
+                .await?
+                .counts()
+                .await
+        };
+        match counted.await {
             // The consumer was deleted meanwhile.
             Err(refusal) if refusal.kind == RefusalKind::NotFound => {}
             status => {
@@ -151,17 +156,18 @@ async fn check_producers(
     producers: &mut Vec<(Workspace, ProducerHealth)>,
 ) -> Result<bool, Refusal> {
     let host = bus.as_host();
-    let workspaces = host.tenant_list(None, consumers::ALL).await?.entries;
+    let workspaces = host
+        .whole_bus(ViewAccount)?
+        .tenant_list(None, consumers::ALL)
+        .await?
+        .entries;
     let ids: Vec<_> = workspaces.iter().map(|workspace| &workspace.id).collect();
     for (workspace, traffic) in workspaces.iter().zip(traffic(bus, &ids).await?) {
-        let listed = match host
-            .producer_list(workspace.id.as_str(), None, QUEUES_SHOWN + 1)
-            .await
-        {
-            // The workspace was deleted meanwhile.
-            Err(refusal) if refusal.kind == RefusalKind::NotFound => continue,
-            page => page?.entries,
-        };
+        let listed = host
+            .within(workspace.clone(), ViewWorkspace)?
+            .producer_list(None, QUEUES_SHOWN + 1)
+            .await?
+            .entries;
         let now = bus.ports().clock.now();
         for producer in listed {
             if producers.len() == QUEUES_SHOWN {
@@ -176,7 +182,13 @@ async fn check_producers(
 /// The same for refused kills. They do not depend on the producers that are shown.
 async fn find_refused_kills(bus: &Bus, kills: &mut Vec<RefusedKill>) -> Result<bool, Refusal> {
     let mut complete = true;
-    for workspace in bus.as_host().tenant_list(None, consumers::ALL).await?.entries {
+    for workspace in bus
+        .as_host()
+        .whole_bus(ViewAccount)?
+        .tenant_list(None, consumers::ALL)
+        .await?
+        .entries
+    {
         match refused_kills(bus, &workspace.id).await {
             Ok(found) => kills.extend(found),
             Err(error) => {

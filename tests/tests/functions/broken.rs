@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use serde_json::json;
 use storybus_core::ops::admin::{ConsumerMembers, ProducerMembers};
+use storybus_protocol::rights::{ControlQueue, ManageWorkspace};
 use storybus_tests::{Answer, Ended, Fault, Function, Plan, Stack, Where, queue};
 
 const PUBLISH: &str = env!("CARGO_BIN_EXE_fn-publish");
@@ -260,12 +261,29 @@ async fn a_role(stack: &Stack) {
             role_arn: Some(Some(arn.to_owned())),
             ..ProducerMembers::default()
         };
-        let of_producer = stack.bus.as_host().producer_create(tenant, &producer).await;
-        let of_consumer = stack.bus.as_host().consumer_create(tenant, &consumer).await;
+        let of_producer = stack
+            .bus
+            .as_host()
+            .workspace(tenant, ManageWorkspace)
+            .await
+            .unwrap()
+            .producer_create(&producer)
+            .await;
+        let of_consumer = stack
+            .bus
+            .as_host()
+            .workspace(tenant, ManageWorkspace)
+            .await
+            .unwrap()
+            .consumer_create(&consumer)
+            .await;
         let changed = stack
             .bus
             .as_host()
-            .consumer_update(tenant, stack.consumer.as_str(), &consumer)
+            .queue(tenant, stack.consumer.as_str(), ControlQueue)
+            .await
+            .unwrap()
+            .consumer_update(&consumer)
             .await;
         let refusals = [
             ("/role_arn", of_producer.err()),

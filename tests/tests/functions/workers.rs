@@ -17,6 +17,7 @@ use storybus_lambda::metrics::Meter;
 use storybus_lambda::ports::{OsRandom, WallClock};
 use storybus_lambda::queue::BatchAnswer;
 use storybus_lambda::{Deployment, Handler, Invocation, Settings, functions, wiring};
+use storybus_protocol::rights::{ControlQueue, Redeliver};
 use storybus_testaws::wire::Message;
 use storybus_testaws::{Proxy, locked};
 use storybus_tests::{Answer, Fault, Function, Plan, Stack, Where, queue};
@@ -281,7 +282,10 @@ async fn of_push(workers: &Workers) {
             ..ConsumerMembers::default()
         };
         bus.as_host()
-            .consumer_update(workspace, consumer, &members)
+            .queue(workspace, consumer, ControlQueue)
+            .await
+            .unwrap()
+            .consumer_update(&members)
             .await
             .unwrap();
         sqs.purge_queue().queue_url(&queue_url).send().await.unwrap();
@@ -318,7 +322,10 @@ async fn of_push(workers: &Workers) {
         push(&batch, None).await;
         let id = batch[0].message_id().unwrap().to_string();
         bus.as_host()
-            .push_order(workspace, consumer, &id, Order::DeadLetter)
+            .queue(workspace, consumer, Redeliver)
+            .await
+            .unwrap()
+            .push_order(id.parse(), Order::DeadLetter)
             .await
             .unwrap();
         // The queue hides it for the pause after its failure. On a slow machine, that is over and SQS refuses this.

@@ -5,6 +5,7 @@ mod admin;
 mod batch;
 mod commit;
 mod documents;
+mod endpoints;
 mod erased_events;
 mod hold;
 mod jwks;

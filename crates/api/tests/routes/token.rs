@@ -860,6 +860,8 @@ fn a_token_gets_no_ticket_after_its_aws_role_is_removed() {
 fn there_is_no_ticket_without_a_credential() {
     let world = World::new();
     let bus = world.api.bus();
-    let operator = run(bus.as_host().operator_get(&world.operator.id)).expect("the operator");
+    let operator = run(bus.as_host().operator(&world.operator.id))
+        .expect("the operator")
+        .operator();
     assert!(run(bus.ticket_create(&operator, None, Duration::from_secs(300))).is_err());
 }

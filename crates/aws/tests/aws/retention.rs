@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use storybus_aws::{Aws, Config};
 use storybus_core::{Bus, Settings};
-use storybus_protocol::admin::OpenItemsGap;
-use storybus_protocol::admin::ReplayMembers;
+use storybus_protocol::admin::{OpenItemsGap, ReplayMembers};
+use storybus_protocol::rights::{Redeliver, ViewWorkspace};
 use storybus_testkit::simulation::Message;
 use storybus_testkit::suite::sample::{self, Letter};
 
@@ -83,12 +83,18 @@ async fn replays_and_stories_know_where_a_shorter_retention_has_removed_messages
     let reaches = async |days: u32| {
         let range = serde_json::json!({"from": world.now().minus(days * DAY).to_rfc3339(), "to": world.now().to_rfc3339()});
         let members: ReplayMembers = serde_json::from_value(range).unwrap();
-        bus.as_host().replay_start("w1", "c1", &members).await.is_ok()
+        bus.as_host()
+            .queue("w1", "c1", Redeliver)
+            .await
+            .unwrap()
+            .replay_start(&members)
+            .await
+            .is_ok()
     };
     assert_eq!((reaches(29).await, reaches(31).await), (true, false));
     let gap = async |story| {
-        storybus_inspect::Inspector::new(bus.as_host())
-            .story_status("w1", story)
+        storybus_inspect::Inspector::new(bus.as_host().workspace("w1", ViewWorkspace).await.unwrap())
+            .story_status(story)
             .await
             .unwrap()
             .gap

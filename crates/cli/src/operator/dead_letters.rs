@@ -299,11 +299,7 @@ fn came_by(letter: &DeadLetter) -> Cell {
     }
 }
 
-fn find(
-    api: &Api,
-    queue: &QueueAccess<'_>,
-    message_id: &str,
-) -> Result<Option<Document<DeadLetter>>, Failure> {
+fn find(api: &Api, queue: &QueueAccess, message_id: &str) -> Result<Option<Document<DeadLetter>>, Failure> {
     if message_id.parse::<MessageId>().is_err() {
         return Ok(None);
     }

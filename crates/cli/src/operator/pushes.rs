@@ -1,14 +1,13 @@
 //! `storybus push`: the attempts at a consumer's endpoint, and the messages that wait for it.
 
 use clap::Subcommand;
-use storybus_client::Named as _;
 use storybus_protocol::id::MessageId;
 use storybus_protocol::push::{PushAttempt, PushResult};
 use storybus_protocol::rule;
 
 use super::api::Api;
 use super::flags::{Noun, Paging};
-use super::queue_access::QueueAccess::{self, Operator, Own};
+use super::queue_access::QueueAccess;
 use crate::exit::{self, Failure};
 use crate::output::json::plain;
 use crate::output::{self, Cell, Table, Tone};
@@ -71,19 +70,11 @@ pub(super) fn run(noun: &Noun<PushVerb>) -> Result<u8, Failure> {
             attempts(&api, &queue, message_id.as_deref().or(only_message), json)?
         }
         PushVerb::Retry { message_id, .. } => {
-            match &queue {
-                Operator(operator, it) => {
-                    api.call(operator.retry_push(it.tenant.as_str(), it.id(), message_id))?
-                }
-                Own(own, _) => api.call(own.retry_push(message_id))?,
-            }
+            api.call(queue.retry_push(message_id))?;
             ordered(&queue, "is sent again", json)?;
         }
         PushVerb::Test { .. } => {
-            let attempt = match &queue {
-                Operator(operator, it) => api.call(operator.test_push(it.tenant.as_str(), it.id()))?,
-                Own(own, _) => api.call(own.test_push())?,
-            };
+            let attempt = api.call(queue.test_push())?;
             match json {
                 true => output::answer(attempt.json())?,
                 false => whole(&attempt)?,
@@ -96,8 +87,8 @@ pub(super) fn run(noun: &Noun<PushVerb>) -> Result<u8, Failure> {
     Ok(exit::DONE)
 }
 
-fn ordered(queue: &QueueAccess<'_>, what: &str, json: bool) -> Result<(), Failure> {
-    let when = match matches!(queue, Operator(_, it) if it.paused || it.disabled) {
+fn ordered(queue: &QueueAccess, what: &str, json: bool) -> Result<(), Failure> {
+    let when = match queue.settings.as_ref().is_some_and(|it| it.paused || it.disabled) {
         true => "when the consumer is resumed",
         false => "within seconds, on AWS within a minute",
     };
@@ -133,17 +124,8 @@ fn whole(attempt: &PushAttempt) -> Result<(), Failure> {
     )
 }
 
-fn attempts(
-    api: &Api,
-    consumer: &QueueAccess<'_>,
-    message_id: Option<&str>,
-    json: bool,
-) -> Result<(), Failure> {
-    let pager = match consumer {
-        Operator(operator, it) => operator.push_attempts(it.tenant.as_str(), it.id(), message_id),
-        Own(own, _) => own.push_attempts(message_id),
-    };
-    let all = api.list(pager, &Paging::ALL)?;
+fn attempts(api: &Api, consumer: &QueueAccess, message_id: Option<&str>, json: bool) -> Result<(), Failure> {
+    let all = api.list(consumer.push_attempts(message_id), &Paging::ALL)?;
     if json {
         return output::answer(&all.json());
     }

@@ -9,7 +9,6 @@ use super::api::{Api, bus_is_older};
 use super::flags::Common;
 use super::lost_kills;
 use super::names::Resource as _;
-use super::queue_access::QueueAccess;
 use super::resources::state;
 use crate::exit::Failure;
 use crate::output::json::plain;
@@ -88,12 +87,7 @@ pub(super) fn run(args: &QueueArgs) -> Result<(), Failure> {
 
 fn show(api: &Api, consumer: Option<&str>, json: bool) -> Result<(), Failure> {
     let access = api.queue_of(consumer)?;
-    let (queue, found) = match &access {
-        QueueAccess::Operator(operator, it) => {
-            (api.call(operator.queue(it.tenant.as_str(), it.id()))?, Some(it))
-        }
-        QueueAccess::Own(own, _) => (api.call(own.counts())?, None),
-    };
+    let (queue, found) = (api.call(access.counts())?, access.settings.as_ref());
     if json {
         return output::answer(queue.json());
     }

@@ -1,11 +1,9 @@
 //! One consumer's queue and jobs, as an operator reaches them or as the consumer itself does.
 
-use serde_json::value::RawValue;
-use storybus_client::{Document, Error, Named as _, Operator, OwnQueue, Pager};
-use storybus_protocol::admin::{
-    Consumer, DeadLetter, DeadLetterOrder, Job, JobState, RedriveMembers, RedrivePreview, ReplayMembers,
-};
-use storybus_protocol::health::Health;
+use std::ops::Deref;
+
+use storybus_client::{Document, Named as _, OwnQueue};
+use storybus_protocol::admin::{Consumer, Job, JobState};
 
 use super::any_job::AnyJob;
 use super::api::Api;
@@ -16,24 +14,43 @@ use crate::exit::Failure;
 /// How many of a workspace's newest jobs are searched for unfinished ones: one request.
 const JOBS_SEARCHED: usize = 1000;
 
-pub(super) enum QueueAccess<'a> {
-    Operator(&'a Operator, Box<Consumer>),
-    Own(Box<OwnQueue>, String),
+/// It dereferences to the queue's operations, which are the same for both.
+pub(super) struct QueueAccess {
+    queue: OwnQueue,
+    id: String,
+    /// The consumer's settings. Only an operator can read them.
+    pub(super) settings: Option<Consumer>,
+}
+
+impl Deref for QueueAccess {
+    type Target = OwnQueue;
+
+    fn deref(&self) -> &OwnQueue {
+        &self.queue
+    }
 }
 
 impl Api {
     /// The queue of the consumer with this id or name. A consumer that runs the command need not name itself.
-    pub(super) fn queue_of(&self, consumer: Option<&str>) -> Result<QueueAccess<'_>, Failure> {
+    pub(super) fn queue_of(&self, consumer: Option<&str>) -> Result<QueueAccess, Failure> {
         match (&self.consumer, consumer) {
             (Some(own), Some(named)) if named != own.client_id() => Err(Failure::unusable(format!(
                 "a consumer reaches only its own queue, and not by name: give {}, or no consumer",
                 own.client_id()
             ))),
-            (Some(own), _) => Ok(QueueAccess::Own(Box::new(own.own_queue()), own.client_id())),
-            (None, Some(named)) => Ok(QueueAccess::Operator(
-                &self.operator,
-                Box::new(self.named::<Consumer>(named)?.into_inner()),
-            )),
+            (Some(own), _) => Ok(QueueAccess {
+                queue: own.own_queue(),
+                id: own.client_id(),
+                settings: None,
+            }),
+            (None, Some(named)) => {
+                let consumer = self.named::<Consumer>(named)?.into_inner();
+                Ok(QueueAccess {
+                    queue: self.operator.queue_of(consumer.tenant.as_str(), consumer.id()),
+                    id: consumer.id().to_owned(),
+                    settings: Some(consumer),
+                })
+            }
             (None, None) => Err(Failure::unusable(
                 "no consumer given: add its ID or name; storybus consumers list shows them",
             )),
@@ -42,11 +59,11 @@ impl Api {
 
     /// The jobs that still deliver into a queue. It serves only a warning, so it hides its failures.
     /// A consumer cannot list jobs, and the bus refuses it a second one of its own.
-    pub(super) fn unfinished_jobs(&self, queue: &QueueAccess<'_>) -> Vec<Job> {
-        let QueueAccess::Operator(operator, consumer) = queue else {
+    pub(super) fn unfinished_jobs(&self, queue: &QueueAccess) -> Vec<Job> {
+        let Some(consumer) = &queue.settings else {
             return Vec::new();
         };
-        let newest = operator.jobs(consumer.tenant.as_str()).limit(JOBS_SEARCHED);
+        let newest = self.operator.jobs(consumer.tenant.as_str()).limit(JOBS_SEARCHED);
         let jobs = self.call(newest.all()).into_iter().flatten();
         jobs.map(Document::into_inner)
             .filter(|job| job.consumer == consumer.client_id && job.finished_at.is_none())
@@ -69,80 +86,23 @@ impl Api {
     }
 }
 
-impl QueueAccess<'_> {
+impl QueueAccess {
     pub(super) fn id(&self) -> &str {
-        match self {
-            Self::Operator(_, consumer) => consumer.id(),
-            Self::Own(_, id) => id,
-        }
+        &self.id
     }
 
     /// Writes the commands of the next steps for this consumer.
     pub(super) fn commands<'a>(&'a self, api: &'a Api) -> Commands<'a> {
         Commands {
-            id: self.id(),
+            id: &self.id,
             carried: &api.carried,
-            is_own: matches!(self, Self::Own(..)),
+            is_own: self.settings.is_none(),
         }
     }
 
     pub(super) fn label(&self) -> String {
-        match self {
-            Self::Operator(_, consumer) => consumer.label(),
-            Self::Own(_, id) => id.clone(),
-        }
-    }
-
-    pub(super) fn dead_letters(&self) -> Pager<DeadLetter<Box<RawValue>>> {
-        match self {
-            Self::Operator(operator, it) => operator.dead_letters(it.tenant.as_str(), it.id()),
-            Self::Own(own, _) => own.dead_letters(),
-        }
-    }
-
-    pub(super) async fn health(&self) -> Result<Document<Health>, Error> {
-        match self {
-            Self::Operator(operator, it) => operator.health(it.tenant.as_str(), it.id()).await,
-            Self::Own(own, _) => own.health().await,
-        }
-    }
-
-    pub(super) async fn dead_letter_message(&self, id: &str) -> Result<Document<DeadLetterOrder>, Error> {
-        match self {
-            Self::Operator(operator, it) => {
-                operator
-                    .dead_letter_message(it.tenant.as_str(), it.id(), id)
-                    .await
-            }
-            Self::Own(own, _) => own.dead_letter_message(id).await,
-        }
-    }
-
-    pub(super) async fn preview_redrive(
-        &self,
-        selection: &RedriveMembers,
-    ) -> Result<Document<RedrivePreview>, Error> {
-        match self {
-            Self::Operator(operator, it) => {
-                operator
-                    .preview_redrive(it.tenant.as_str(), it.id(), selection)
-                    .await
-            }
-            Self::Own(own, _) => own.preview_redrive(selection).await,
-        }
-    }
-
-    pub(super) async fn redrive(&self, selection: &RedriveMembers) -> Result<Document<Job>, Error> {
-        match self {
-            Self::Operator(operator, it) => operator.redrive(it.tenant.as_str(), it.id(), selection).await,
-            Self::Own(own, _) => own.redrive(selection).await,
-        }
-    }
-
-    pub(super) async fn replay(&self, selection: &ReplayMembers) -> Result<Document<Job>, Error> {
-        match self {
-            Self::Operator(operator, it) => operator.replay(it.tenant.as_str(), it.id(), selection).await,
-            Self::Own(own, _) => own.replay(selection).await,
-        }
+        self.settings
+            .as_ref()
+            .map_or_else(|| self.id.clone(), Consumer::label)
     }
 }

@@ -168,7 +168,7 @@ pub(super) fn replay(args: &ReplayArgs) -> Result<u8, Failure> {
 /// Starts a job. The notes are printed only if the bus accepts it.
 fn start(
     api: &Api,
-    queue: &QueueAccess<'_>,
+    queue: &QueueAccess,
     request: impl Future<Output = Result<Document<Job>, Error>>,
     notes: &[String],
     wait: bool,

@@ -1,23 +1,22 @@
 //! What happened: activity, stories, single messages and the audit.
 
-use http::Method;
 use serde_json::Value;
 use serde_json::value::RawValue;
 use storybus_protocol::admin::{
     Activity, ArchivedMessage, AuditEntry, Difference, MessageTrace, ReplayMembers, RuleCounts, Story,
     StoryEvent, StoryMessage, StoryStatus, TimelineStory,
 };
+use storybus_protocol::endpoint::{self, Endpoint as _};
 use storybus_protocol::time::Millis;
 
-use super::pager::Paging;
-use super::{Document, List, Operator, Pager, in_workspace, parse, path, with_query, write};
+use super::{Document, List, Operator, Pager, parse, with_query, write};
 use crate::error::Error;
 
 /// Activity, stories, messages and the audit.
 impl Operator {
     /// Lists accepted and rejected publishes, newest first.
     pub fn activity(&self, workspace: &str) -> Pager<Activity> {
-        self.pager(in_workspace(workspace, &["activity"]), Paging::before("activity"))
+        self.list::<endpoint::ActivityList, _>(&[workspace], &Default::default())
     }
 
     /// Counts the latest rejections by rule, of all producers or of one.
@@ -26,29 +25,29 @@ impl Operator {
         workspace: &str,
         producer: Option<&str>,
     ) -> Result<Document<RuleCounts>, Error> {
-        let path = in_workspace(workspace, &["refusals"]);
+        // A malformed id is for the bus to refuse.
+        let path = self.path(endpoint::RefusalCounts::DECLARATION, &[workspace]);
         self.get(&with_query(path, producer.map(|id| ("producer", id))))
             .await
     }
 
     /// Lists the stories of a workspace, newest first.
     pub fn stories(&self, workspace: &str) -> Pager<Story> {
-        self.pager(in_workspace(workspace, &["stories"]), Paging::after("stories"))
+        self.list::<endpoint::StoryList, _>(&[workspace], &Default::default())
     }
 
     /// Lists the messages of a story, oldest first. [`List::story`] gives the story itself.
     pub fn story_timeline(&self, workspace: &str, story_id: &str) -> Pager<StoryMessage> {
-        self.pager(
-            in_workspace(workspace, &["stories", story_id]),
-            Paging::after("messages"),
-        )
+        self.pager::<endpoint::StoryGet, _>(&[workspace, story_id], &Default::default())
     }
 
     /// Lists the messages of a story with their deliveries and changes, newest first.
     pub fn story_history(&self, workspace: &str, story_id: &str) -> Pager<StoryEvent> {
-        let path = in_workspace(workspace, &["story-history"]);
-        self.pager(path, Paging::before("events").without_size())
-            .filter("story_id", story_id)
+        let query = endpoint::StoryHistoryQuery {
+            story_id: story_id.to_owned(),
+            before: None,
+        };
+        self.list::<endpoint::StoryHistory, _>(&[workspace], &query)
     }
 
     /// Reads what holds for a story now, and which snapshot each consumer has.
@@ -57,8 +56,11 @@ impl Operator {
         workspace: &str,
         story_id: &str,
     ) -> Result<Document<StoryStatus>, Error> {
-        let path = in_workspace(workspace, &["story-status"]);
-        self.get(&with_query(path, [("story_id", story_id)])).await
+        let query = endpoint::StoryQuery {
+            story_id: story_id.to_owned(),
+        };
+        self.call::<endpoint::StoryStatus>(&[workspace], &query, &())
+            .await
     }
 
     /// Lists the archived messages that a replay would select, with their envelopes, oldest first. Without
@@ -68,15 +70,18 @@ impl Operator {
         workspace: &str,
         selection: &ReplayMembers,
     ) -> Pager<ArchivedMessage<Box<RawValue>>> {
-        let with_events = selection.with_events.map(|wanted| wanted.to_string());
-        self.pager(in_workspace(workspace, &["messages"]), Paging::after("messages"))
-            .filter_by_each("from", Some(selection.from.as_slice()))
-            .filter_by_each("to", Some(selection.to.as_slice()))
-            .filter_by_each("message_types", selection.message_types.as_deref())
-            .filter_by_each("story_ids", selection.story_ids.as_deref())
-            .filter_by_each("with_events", Some(with_events.as_slice()))
-            .filter_by_each("correlation_ids", selection.correlation_ids.as_deref())
-            .filter_by_each("message_ids", selection.message_ids.as_deref())
+        let selection = selection.clone();
+        let query = endpoint::ArchiveQuery {
+            from: selection.from,
+            to: selection.to,
+            message_types: selection.message_types,
+            story_ids: selection.story_ids,
+            with_events: selection.with_events,
+            correlation_ids: selection.correlation_ids,
+            message_ids: selection.message_ids,
+            ..Default::default()
+        };
+        self.pager::<endpoint::MessageList, _>(&[workspace], &query)
     }
 
     /// Reads where a message is, for each consumer.
@@ -85,17 +90,18 @@ impl Operator {
         workspace: &str,
         message_id: &str,
     ) -> Result<Document<MessageTrace>, Error> {
-        self.get(&in_workspace(workspace, &["messages", message_id]))
+        self.call::<endpoint::MessageWay>(&[workspace, message_id], &(), &())
             .await
     }
 
     /// Downloads the bytes that the producer published. The audit records it.
     pub async fn envelope(&self, workspace: &str, message_id: &str) -> Result<Vec<u8>, Error> {
-        let path = in_workspace(workspace, &["messages", message_id, "envelope"]);
-        let reply = self.send_repeatable(Method::GET, &path, b"").await?;
+        let envelope = self
+            .send::<endpoint::MessageEnvelope>(&[workspace, message_id], &(), &())
+            .await?;
         // Something else, such as a proxy's login page, must not pass for the message.
-        parse::<serde::de::IgnoredAny>(&reply.body)?;
-        Ok(reply.body)
+        parse::<serde::de::IgnoredAny>(&envelope)?;
+        Ok(envelope)
     }
 
     /// Reads what changed from the payload of the message `since` to that of `message_id`.
@@ -105,13 +111,16 @@ impl Operator {
         message_id: &str,
         since: &str,
     ) -> Result<Document<Difference>, Error> {
-        let path = in_workspace(workspace, &["messages", message_id, "difference"]);
-        self.get(&with_query(path, [("since", since)])).await
+        let query = endpoint::DifferenceQuery {
+            since: since.to_owned(),
+        };
+        self.call::<endpoint::MessageDifference>(&[workspace, message_id], &query, &())
+            .await
     }
 
     /// Lists changes, sign-ins and downloads, newest first.
     pub fn audit(&self) -> Pager<AuditEntry<Value>> {
-        self.pager(path(&["audit"]), Paging::before("entries"))
+        self.pager::<endpoint::AuditList, _>(&[], &Default::default())
     }
 }
 

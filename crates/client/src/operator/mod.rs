@@ -2,6 +2,7 @@
 
 mod clients;
 mod document;
+mod endpoint;
 mod history;
 mod lookup;
 mod own_messages;
@@ -64,6 +65,7 @@ const DELETION: Duration = Duration::from_secs(600);
 /// A request that could do its work twice, such as a creation or a purge, is not repeated if its
 /// answer was lost. The result is then [`Error::Unknown`].
 ///
+/// [`call`](Self::call) and [`list`](Self::list) reach any [endpoint](storybus_protocol::endpoint) by its declaration.
 /// [`get`](Self::get), [`post`](Self::post), [`patch`](Self::patch) and [`delete`](Self::delete) reach
 /// routes that this release does not know. They take a path without the base URL. Encode values in
 /// it with [`text::percent_encoded`](crate::text::percent_encoded).
@@ -115,47 +117,21 @@ impl Operator {
     /// Deletes something, with `()` as the result, or cancels a job, with the job as the result.
     pub async fn delete<T: DeserializeOwned>(&self, path: &str) -> Result<T, Error> {
         let call = Call::new(Method::DELETE, path, b"").work(DELETION);
+        parse(&self.deleted(&call).await?)
+    }
+
+    /// Repeats a deletion until it is done, and returns the body of its answer.
+    async fn deleted(&self, call: &Call<'_>) -> Result<Vec<u8>, Error> {
         let mut retries = self.0.retries(true);
         loop {
-            match self.0.call(&call).await {
-                Ok(reply) => return read(&reply),
+            match self.0.call(call).await {
+                Ok(reply) => return Ok(reply.body),
                 // An earlier attempt, whose answer was lost, has deleted it.
-                Err(failed) if failed.is_not_found() && retries.lost() => return parse(b""),
+                Err(failed) if failed.is_not_found() && retries.lost() => return Ok(Vec::new()),
                 Err(failed) => retries.after(failed).await?,
             }
         }
     }
-}
-
-/// The body of a request without members.
-const NO_MEMBERS: &[u8] = b"{}";
-
-impl Operator {
-    /// Creates something that has no settings. It is not repeated if the answer was lost.
-    async fn post_empty<T: DeserializeOwned>(&self, path: &str, work: Duration) -> Result<T, Error> {
-        let call = Call::new(Method::POST, path, NO_MEMBERS).work(work);
-        read(&self.0.until_final(&call, false).await?)
-    }
-
-    /// Sends a request that is safe to repeat.
-    async fn send_repeatable(&self, method: Method, path: &str, body: &[u8]) -> Result<Reply, Error> {
-        let call = Call::new(method, path, body).work(GATEWAY);
-        self.0.until_final(&call, true).await
-    }
-}
-
-/// The path of these segments below `admin`.
-fn path(segments: &[&str]) -> String {
-    let encoded: Vec<String> = segments.iter().map(|segment| percent_encoded(segment)).collect();
-    format!("admin/{}", encoded.join("/"))
-}
-
-fn in_workspace(workspace: &str, segments: &[&str]) -> String {
-    path(&[&["tenants", workspace], segments].concat())
-}
-
-fn in_consumer(workspace: &str, consumer: &str, segments: &[&str]) -> String {
-    in_workspace(workspace, &[&["consumers", consumer], segments].concat())
 }
 
 fn with_query<'a>(mut path: String, query: impl IntoIterator<Item = (&'a str, &'a str)>) -> String {

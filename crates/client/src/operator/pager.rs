@@ -7,41 +7,14 @@ use std::marker::PhantomData;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
+use storybus_protocol::endpoint::{MAX_DEAD_LETTERS, MAX_PAGE};
 
+use super::endpoint::Parameters;
 use super::{Document, Operator, parse, unexpected, with_query};
 use crate::error::Error;
 
-/// How a route pages its list.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Paging {
-    /// The member that holds the entries.
-    pub(super) member: &'static str,
-    /// The parameter for the size of a page, and its maximum. `None` if the bus chooses the size.
-    pub(super) size: Option<(&'static str, usize)>,
-    /// The parameter that takes the `next` of the previous page.
-    pub(super) cursor: &'static str,
-}
-
-impl Paging {
-    pub(super) const fn after(member: &'static str) -> Self {
-        Self {
-            member,
-            size: Some(("limit", 1000)),
-            cursor: "after",
-        }
-    }
-
-    pub(super) const fn before(member: &'static str) -> Self {
-        Self {
-            cursor: "before",
-            ..Self::after(member)
-        }
-    }
-
-    pub(super) const fn without_size(self) -> Self {
-        Self { size: None, ..self }
-    }
-}
+/// The parameters for the size of a page, each with its maximum.
+const SIZES: [(&str, usize); 2] = [("limit", MAX_PAGE), ("max", MAX_DEAD_LETTERS)];
 
 /// A list that is not read yet. Read it with [`all`](Self::all), or page by page:
 ///
@@ -61,8 +34,13 @@ impl Paging {
 pub struct Pager<T> {
     pub(super) operator: Operator,
     pub(super) path: String,
-    paging: Paging,
-    filters: Vec<(&'static str, String)>,
+    /// The member that holds the entries.
+    member: &'static str,
+    /// The parameter for the size of a page, and its maximum. `None` if the bus chooses the size.
+    size: Option<(&'static str, usize)>,
+    /// The parameter that takes the `next` of the previous page.
+    cursor_parameter: &'static str,
+    filters: Vec<(String, String)>,
     /// How many more entries are wanted.
     remaining: Option<usize>,
     cursor: Option<String>,
@@ -70,13 +48,27 @@ pub struct Pager<T> {
     entries: PhantomData<fn() -> T>,
 }
 
-impl Operator {
-    pub(super) fn pager<T>(&self, path: String, paging: Paging) -> Pager<T> {
-        Pager {
-            operator: self.clone(),
+impl<T> Pager<T> {
+    /// The names of the endpoint's parameters tell how it pages its list.
+    pub(super) fn new(
+        operator: &Operator,
+        path: String,
+        member: &'static str,
+        mut query: Parameters,
+    ) -> Self {
+        let mut take = |wanted: &str| query.extract_if(.., |(name, _)| name == wanted).count() > 0;
+        let size = SIZES.into_iter().find(|(name, _)| take(name));
+        let cursor_parameter = ["before", "after"].into_iter().find(|name| take(name));
+        let filters = query
+            .into_iter()
+            .flat_map(|(name, values)| values.into_iter().map(move |value| (name.clone(), value)));
+        Self {
+            operator: operator.clone(),
             path,
-            paging,
-            filters: Vec::new(),
+            member,
+            size,
+            cursor_parameter: cursor_parameter.unwrap_or("after"),
+            filters: filters.collect(),
             remaining: None,
             cursor: None,
             finished: false,
@@ -101,15 +93,7 @@ impl<T: DeserializeOwned> Pager<T> {
 
     pub(super) fn filter(mut self, parameter: &'static str, value: &str) -> Self {
         self.filters.retain(|(name, _)| *name != parameter);
-        self.filters.push((parameter, value.to_owned()));
-        self
-    }
-
-    /// Repeats a parameter for each value.
-    pub(super) fn filter_by_each(mut self, parameter: &'static str, values: Option<&[String]>) -> Self {
-        let values = values.unwrap_or_default().iter();
-        self.filters
-            .extend(values.map(|value| (parameter, value.clone())));
+        self.filters.push((parameter.to_owned(), value.to_owned()));
         self
     }
 
@@ -127,7 +111,7 @@ impl<T: DeserializeOwned> Pager<T> {
         let mut all = self.next_page().await?.unwrap_or_else(|| List {
             entries: Vec::new(),
             next: self.cursor.clone(),
-            member: self.paging.member,
+            member: self.member,
             other_members: BTreeMap::new(),
         });
         while let Some(page) = self.next_page().await? {
@@ -138,15 +122,15 @@ impl<T: DeserializeOwned> Pager<T> {
     }
 
     async fn read_page(&mut self) -> Result<List<T>, Error> {
-        let Paging { member, size, cursor } = self.paging;
-        let size = size.map(|(name, most)| (name, self.remaining.unwrap_or(most).min(most).to_string()));
-        let cursor = self.cursor.clone().map(|value| (cursor, value));
-        let query = size.iter().chain(&self.filters).chain(&cursor);
-        let path = with_query(
-            self.path.clone(),
-            query.map(|(name, value)| (*name, value.as_str())),
-        );
-
+        let (member, wanted) = (self.member, self.remaining.unwrap_or(usize::MAX));
+        let size = self.size.map(|(name, most)| (name, wanted.min(most).to_string()));
+        let size = size.iter().map(|(name, size)| (*name, size.as_str()));
+        let filters = self
+            .filters
+            .iter()
+            .map(|(name, value)| (name.as_str(), value.as_str()));
+        let cursor = self.cursor.as_deref().map(|value| (self.cursor_parameter, value));
+        let path = with_query(self.path.clone(), size.chain(filters).chain(cursor));
         let mut other_members: BTreeMap<String, Box<RawValue>> = self.operator.get(&path).await?;
         let entries = other_members.remove(member).ok_or_else(unexpected)?;
         let entries: Vec<Document<T>> = parse(entries.get().as_bytes())?;

@@ -1,20 +1,16 @@
 //! A consumer's push endpoint: its signing secrets, its attempts, and the messages that wait for it.
 
-use http::Method;
+use storybus_protocol::endpoint::{self, NoMembers};
 use storybus_protocol::push::{PushAttempt, PushSecret};
 
-use super::clients::SECRETS;
-use super::pager::Paging;
-use super::{Document, GATEWAY, Operator, Pager, in_consumer};
+use super::{Document, Operator, Pager};
 use crate::error::Error;
-
-const ATTEMPTS: Paging = Paging::after("attempts").without_size();
 
 /// Push delivery.
 impl Operator {
     /// Lists the secrets that sign a consumer's webhooks.
     pub fn push_secrets(&self, workspace: &str, consumer: &str) -> Pager<PushSecret> {
-        self.pager(in_consumer(workspace, consumer, &["push-secrets"]), SECRETS)
+        self.list::<endpoint::PushSecretList, _>(&[workspace, consumer], &())
     }
 
     /// Creates another secret that signs a consumer's webhooks.
@@ -23,7 +19,7 @@ impl Operator {
         workspace: &str,
         consumer: &str,
     ) -> Result<Document<PushSecret>, Error> {
-        self.post_empty(&in_consumer(workspace, consumer, &["push-secrets"]), GATEWAY)
+        self.call::<endpoint::PushSecretCreate>(&[workspace, consumer], &(), &NoMembers {})
             .await
     }
 
@@ -34,8 +30,9 @@ impl Operator {
         consumer: &str,
         secret_id: &str,
     ) -> Result<(), Error> {
-        self.delete(&in_consumer(workspace, consumer, &["push-secrets", secret_id]))
+        self.call::<endpoint::PushSecretDelete>(&[workspace, consumer, secret_id], &(), &())
             .await
+            .map(drop)
     }
 
     /// Lists the latest attempts to push to a consumer, or those at one message. The newest is first.
@@ -45,21 +42,12 @@ impl Operator {
         consumer: &str,
         message_id: Option<&str>,
     ) -> Pager<PushAttempt> {
-        self.attempts_at(in_consumer(workspace, consumer, &["push-attempts"]), message_id)
-    }
-
-    pub(super) fn attempts_at(&self, path: String, message_id: Option<&str>) -> Pager<PushAttempt> {
-        let pager = self.pager(path, ATTEMPTS);
-        match message_id {
-            Some(id) => pager.filter("message_id", id),
-            None => pager,
-        }
+        self.queue_of(workspace, consumer).push_attempts(message_id)
     }
 
     /// Has a message whose push has failed sent again, whatever its back-off is.
     pub async fn retry_push(&self, workspace: &str, consumer: &str, message_id: &str) -> Result<(), Error> {
-        let path = in_consumer(workspace, consumer, &["pushes", message_id, "retry"]);
-        self.order(&path).await
+        self.queue_of(workspace, consumer).retry_push(message_id).await
     }
 
     /// Has a message whose push has failed moved to the dead letters, which frees its story.
@@ -69,17 +57,13 @@ impl Operator {
         consumer: &str,
         message_id: &str,
     ) -> Result<(), Error> {
-        let path = in_consumer(workspace, consumer, &["pushes", message_id, "dead-letter"]);
-        self.order(&path).await
-    }
-
-    pub(super) async fn order(&self, path: &str) -> Result<(), Error> {
-        self.send_repeatable(Method::POST, path, b"{}").await.map(drop)
+        self.queue_of(workspace, consumer)
+            .dead_letter_push(message_id)
+            .await
     }
 
     /// Sends a signed test request to a consumer's endpoint. A failure of the endpoint is in the answer.
     pub async fn test_push(&self, workspace: &str, consumer: &str) -> Result<Document<PushAttempt>, Error> {
-        self.post_empty(&in_consumer(workspace, consumer, &["push-tests"]), GATEWAY)
-            .await
+        self.queue_of(workspace, consumer).test_push().await
     }
 }

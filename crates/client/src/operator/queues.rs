@@ -1,31 +1,22 @@
 //! Queues, dead letters, and the jobs that deliver messages again.
 
-use http::Method;
 use serde_json::Value;
 use serde_json::value::RawValue;
 use storybus_protocol::admin::{
     DeadLetter, DeadLetterGroup, DeadLetterOrder, DeadLettersDeleted, Job, PurgePreview, Purged, Queue,
     RedriveMembers, RedrivePreview, ReplayMembers, ReplayPreview,
 };
+use storybus_protocol::endpoint::{self, NoMembers};
 use storybus_protocol::health::{BusHealth, FindingList, Health, ProducerHealth};
 
-use super::pager::Paging;
-use super::{
-    DELETION, Document, NO_MEMBERS, Operator, Pager, in_consumer, in_workspace, read, with_query, write,
-};
+use super::{Document, Operator, Pager, parse};
 use crate::error::Error;
-
-/// Dead letters come with their envelopes, so a page is short.
-pub(super) const DEAD_LETTERS: Paging = Paging {
-    size: Some(("max", 100)),
-    ..Paging::after("messages")
-};
 
 /// Queues and dead letters.
 impl Operator {
     /// Reads how full a consumer's queue is.
     pub async fn queue(&self, workspace: &str, consumer: &str) -> Result<Document<Queue>, Error> {
-        self.get(&in_consumer(workspace, consumer, &["queue"])).await
+        self.queue_of(workspace, consumer).counts().await
     }
 
     /// Says what a purge would delete, and which kills are among it.
@@ -34,7 +25,7 @@ impl Operator {
         workspace: &str,
         consumer: &str,
     ) -> Result<Document<PurgePreview>, Error> {
-        self.get(&in_consumer(workspace, consumer, &["purge-preview"]))
+        self.call::<endpoint::PurgePreview>(&[workspace, consumer], &(), &())
             .await
     }
 
@@ -44,44 +35,44 @@ impl Operator {
         workspace: Option<&str>,
         after: Option<&str>,
     ) -> Result<Document<FindingList>, Error> {
-        let query = [("limit", Some("200")), ("tenant", workspace), ("after", after)];
-        let given = query.into_iter().filter_map(|(name, value)| Some((name, value?)));
-        self.get(&with_query("admin/findings".to_owned(), given)).await
+        let query = endpoint::FindingQuery {
+            tenant: workspace.map(str::to_owned),
+            after: after.map(str::to_owned),
+            limit: endpoint::PageSize(200),
+        };
+        self.call::<endpoint::FindingList>(&[], &query, &()).await
     }
 
     /// Deletes the messages of a consumer's queue, but not its dead letters. It waits up to ten
     /// minutes for the answer.
     pub async fn purge(&self, workspace: &str, consumer: &str) -> Result<Document<Purged>, Error> {
-        self.post_empty(&in_consumer(workspace, consumer, &["purge"]), DELETION)
+        self.call::<endpoint::QueuePurge>(&[workspace, consumer], &(), &NoMembers {})
             .await
     }
 
     /// Reads a consumer's problems, with the evidence.
     pub async fn health(&self, workspace: &str, consumer: &str) -> Result<Document<Health>, Error> {
-        self.get(&in_consumer(workspace, consumer, &["health"])).await
+        self.queue_of(workspace, consumer).health().await
     }
 
     /// Lists the health of all consumers of a workspace.
     pub fn workspace_health(&self, workspace: &str) -> Pager<Health> {
-        self.pager(in_workspace(workspace, &["health"]), Paging::after("consumers"))
+        self.list::<endpoint::HealthList, _>(&[workspace], &Default::default())
     }
 
     /// Lists the health of all producers of a workspace.
     pub fn producer_health(&self, workspace: &str) -> Pager<ProducerHealth> {
-        self.pager(
-            in_workspace(workspace, &["producer-health"]),
-            Paging::after("producers"),
-        )
+        self.list::<endpoint::ProducerHealthList, _>(&[workspace], &Default::default())
     }
 
     /// Reads what concerns the whole bus, such as the end of its certificate.
     pub async fn bus_health(&self) -> Result<Document<BusHealth>, Error> {
-        self.get("admin/health").await
+        self.call::<endpoint::BusHealth>(&[], &(), &()).await
     }
 
     /// Lists a consumer's dead letters with their envelopes, oldest first.
     pub fn dead_letters(&self, workspace: &str, consumer: &str) -> Pager<DeadLetter<Box<RawValue>>> {
-        self.pager(in_consumer(workspace, consumer, &["dead-letters"]), DEAD_LETTERS)
+        self.queue_of(workspace, consumer).dead_letters()
     }
 
     /// Makes a message that a consumer has received and not settled a dead letter, which frees its story.
@@ -91,15 +82,15 @@ impl Operator {
         consumer: &str,
         message_id: &str,
     ) -> Result<Document<DeadLetterOrder>, Error> {
-        let path = in_consumer(workspace, consumer, &["messages", message_id, "dead-letter"]);
-        read(&self.send_repeatable(Method::POST, &path, NO_MEMBERS).await?)
+        self.queue_of(workspace, consumer)
+            .dead_letter_message(message_id)
+            .await
     }
 
     /// Counts a consumer's dead letters by cause. Each page counts a part of them, so a cause can
     /// appear on several pages.
     pub fn dead_letter_groups(&self, workspace: &str, consumer: &str) -> Pager<DeadLetterGroup> {
-        let path = in_consumer(workspace, consumer, &["dead-letter-groups"]);
-        self.pager(path, Paging::after("groups").without_size())
+        self.list::<endpoint::DeadLetterGroups, _>(&[workspace, consumer], &Default::default())
     }
 
     /// Deletes the selected dead letters. If the answer has a `next`, call again with it as `after`.
@@ -110,8 +101,10 @@ impl Operator {
         selection: &RedriveMembers,
         after: Option<&str>,
     ) -> Result<Document<DeadLettersDeleted>, Error> {
-        let path = in_consumer(workspace, consumer, &["dead-letter-deletions"]);
-        self.post(&with_query(path, after.map(|after| ("after", after))), selection)
+        let query = endpoint::AfterQuery {
+            after: after.map(str::to_owned),
+        };
+        self.call::<endpoint::DeadLettersDelete>(&[workspace, consumer], &query, selection)
             .await
     }
 }
@@ -132,8 +125,7 @@ impl Operator {
         consumer: &str,
         selection: &RedriveMembers,
     ) -> Result<Document<Job>, Error> {
-        self.post(&in_consumer(workspace, consumer, &["redrives"]), selection)
-            .await
+        self.queue_of(workspace, consumer).redrive(selection).await
     }
 
     /// Counts what a redrive would find, and the outdated snapshots among it.
@@ -143,12 +135,9 @@ impl Operator {
         consumer: &str,
         selection: &RedriveMembers,
     ) -> Result<Document<RedrivePreview>, Error> {
-        let path = in_consumer(workspace, consumer, &["redrive-previews"]);
-        read(
-            &self
-                .send_repeatable(Method::POST, &path, &write(selection)?)
-                .await?,
-        )
+        self.queue_of(workspace, consumer)
+            .preview_redrive(selection)
+            .await
     }
 
     /// Starts a job that delivers the selected messages of the archive again.
@@ -158,8 +147,7 @@ impl Operator {
         consumer: &str,
         selection: &ReplayMembers,
     ) -> Result<Document<Job>, Error> {
-        self.post(&in_consumer(workspace, consumer, &["replays"]), selection)
-            .await
+        self.queue_of(workspace, consumer).replay(selection).await
     }
 
     /// Counts what a replay would deliver, and delivers nothing.
@@ -169,43 +157,41 @@ impl Operator {
         consumer: &str,
         selection: &ReplayMembers,
     ) -> Result<Document<ReplayPreview>, Error> {
-        let path = in_consumer(workspace, consumer, &["replay-previews"]);
-        read(
-            &self
-                .send_repeatable(Method::POST, &path, &write(selection)?)
-                .await?,
-        )
+        self.queue_of(workspace, consumer).preview_replay(selection).await
     }
 
     /// Lists the jobs of a workspace, newest first.
     pub fn jobs(&self, workspace: &str) -> Pager<Job> {
-        self.pager(in_workspace(workspace, &["jobs"]), Paging::after("jobs"))
+        self.list::<endpoint::JobList, _>(&[workspace], &Default::default())
     }
 
     /// Reads a job's state and progress.
     pub async fn job(&self, workspace: &str, job: &str) -> Result<Document<Job>, Error> {
-        self.get(&in_workspace(workspace, &["jobs", job])).await
+        self.call::<endpoint::JobGet>(&[workspace, job], &(), &()).await
     }
 
     /// Lists [`jobs`](Self::jobs) as plain JSON, whatever members the jobs have.
     pub fn any_jobs(&self, workspace: &str) -> Pager<Value> {
-        self.pager(in_workspace(workspace, &["jobs"]), Paging::after("jobs"))
+        self.pager::<endpoint::JobList, _>(&[workspace], &Default::default())
     }
 
     /// Reads a job of any kind as plain JSON, such as an erasure.
     pub async fn any_job(&self, workspace: &str, job: &str) -> Result<Document<Value>, Error> {
-        self.get(&in_workspace(workspace, &["jobs", job])).await
+        parse(&self.send::<endpoint::JobGet>(&[workspace, job], &(), &()).await?)
     }
 
     /// Asks a job of any kind to end after its current step.
     pub async fn cancel_any_job(&self, workspace: &str, job: &str) -> Result<Document<Value>, Error> {
-        let path = in_workspace(workspace, &["jobs", job]);
-        read(&self.send_repeatable(Method::DELETE, &path, b"").await?)
+        parse(
+            &self
+                .send::<endpoint::JobCancel>(&[workspace, job], &(), &())
+                .await?,
+        )
     }
 
     /// Asks a job to end after its current step.
     pub async fn cancel_job(&self, workspace: &str, job: &str) -> Result<Document<Job>, Error> {
-        let path = in_workspace(workspace, &["jobs", job]);
-        read(&self.send_repeatable(Method::DELETE, &path, b"").await?)
+        self.call::<endpoint::JobCancel>(&[workspace, job], &(), &())
+            .await
     }
 }

@@ -2,6 +2,7 @@
 
 use askama::Template;
 use storybus_core::domain::refusal::Refusal;
+use storybus_protocol::rights::ManageBus;
 
 use crate::form::Form;
 use crate::link::Link;
@@ -43,7 +44,7 @@ pub(crate) async fn sign_out(v: &Visit) -> Answer {
 
 pub(crate) async fn sign_out_everyone(v: &Visit) -> Answer {
     let write = async {
-        v.principal.sessions_end_all().await?;
+        v.principal.whole_bus(ManageBus)?.sessions_end_all().await?;
         Ok(Content::Reply(sign_in::signed_out(v, Reply::redirect("sign-in"))))
     };
     Form::new(v, "Sign out everyone?", "Sign out everyone", v.to("operators"))

@@ -7,6 +7,7 @@ use storybus_core::domain::refusal::{Refusal, RefusalKind};
 use storybus_core::ops::admin::MAX_PAGE;
 use storybus_inspect::history::{Activity, ActivityQuery};
 use storybus_protocol::admin::{RuleCount, RuleCounts};
+use storybus_protocol::rights::{ViewActivity, ViewWorkspace};
 use storybus_protocol::rule as rules;
 
 use super::names::Names;
@@ -28,7 +29,7 @@ struct Table<'a> {
 
 impl<'a> Table<'a> {
     async fn of(v: &'a Visit, query: ActivityQuery<'_>) -> Result<Self, Refusal> {
-        let found = v.inspector.activity_list(v.tenant(), &query).await?;
+        let found = v.views(ViewActivity).await?.activity_list(&query).await?;
         let ids = found
             .entries
             .iter()
@@ -42,7 +43,10 @@ impl<'a> Table<'a> {
             .iter()
             .any(|entry| matches!(entry, Activity::Refused(_)))
         {
-            v.inspector.refusal_counts(v.tenant(), query.producer).await?
+            v.views(ViewActivity)
+                .await?
+                .refusal_counts(query.producer)
+                .await?
         } else {
             RuleCounts {
                 rules: Vec::new(),
@@ -120,8 +124,9 @@ pub(crate) async fn list(v: &Visit) -> Answer {
         return redirect(v.here().id(unquoted));
     }
     let producers = if v.may_view() {
-        v.principal
-            .producer_list(v.tenant(), None, MAX_PAGE)
+        v.workspace(ViewWorkspace)
+            .await?
+            .producer_list(None, MAX_PAGE)
             .await?
             .entries
     } else {

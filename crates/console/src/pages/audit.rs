@@ -3,6 +3,7 @@
 use askama::Template;
 use storybus_core::ops::admin::AuditPage;
 use storybus_core::ports::audit::AuditEntry;
+use storybus_protocol::rights::AuditBus;
 
 use super::names::Names;
 use crate::reply::{Answer, page};
@@ -29,7 +30,11 @@ impl List<'_> {
 
 pub(crate) async fn list(v: &Visit) -> Answer {
     let (search, time) = (v.query.text("q"), |at| v.zone.full(&at));
-    let audit = &v.principal.audit_search(search, &time, v.cursor(), PAGE).await?;
+    let audit = &v
+        .principal
+        .whole_bus(AuditBus)?
+        .audit_search(search, &time, v.cursor(), PAGE)
+        .await?;
     let ids = audit
         .entries
         .iter()

@@ -4,6 +4,7 @@ use storybus_core::domain::connection::{Connection, Role};
 use storybus_core::domain::refusal::Refusal;
 use storybus_core::ops::admin::{Issued, Members as _, Warning};
 use storybus_core::ops::rights::Principal;
+use storybus_protocol::rights::{ControlQueue, ManageBus, ManageWorkspace};
 
 use super::secrets::Shown;
 use super::{clients, settings};
@@ -109,12 +110,18 @@ pub(crate) async fn consumer(v: &Visit) -> Answer {
     let write = async {
         let members = members?;
         if old.is_none() {
-            let created = v.principal.consumer_create(v.tenant(), &members).await?;
+            let created = v
+                .workspace(ManageWorkspace)
+                .await?
+                .consumer_create(&members)
+                .await?;
             return editor.created(created.written, members.warnings());
         }
         let changed = editor
             .writer()
-            .consumer_update(v.tenant(), v.id(), &members)
+            .queue(v.tenant(), v.id(), ControlQueue)
+            .await?
+            .consumer_update(&members)
             .await?;
         let notice = changed.settled_by.map_or("saved", |_| "settling");
         editor.saved(&changed.written, members.warnings(), notice)
@@ -133,12 +140,18 @@ pub(crate) async fn producer(v: &Visit) -> Answer {
     let write = async {
         let members = members?;
         if old.is_none() {
-            let created = v.principal.producer_create(v.tenant(), &members).await?;
+            let created = v
+                .workspace(ManageWorkspace)
+                .await?
+                .producer_create(&members)
+                .await?;
             return editor.created(created, members.warnings());
         }
         let changed = editor
             .writer()
-            .producer_update(v.tenant(), v.id(), &members)
+            .producer(v.tenant(), v.id(), ManageWorkspace)
+            .await?
+            .producer_update(&members)
             .await?;
         editor.saved(&changed, members.warnings(), "saved")
     };
@@ -158,9 +171,20 @@ pub(crate) async fn operator(v: &Visit) -> Answer {
         if old.is_none() {
             // Without a role the bus would create an admin.
             members.role.get_or_insert_default();
-            return editor.created(v.principal.operator_create(&members).await?, Vec::new());
+            return editor.created(
+                v.principal
+                    .whole_bus(ManageBus)?
+                    .operator_create(&members)
+                    .await?,
+                Vec::new(),
+            );
         }
-        let changed = editor.writer().operator_update(v.id(), &members).await?;
+        let changed = editor
+            .writer()
+            .operator(v.id())
+            .await?
+            .operator_update(&members)
+            .await?;
         editor.saved(&changed, Vec::new(), "saved")
     };
     form.handle(v, write).await

@@ -4,6 +4,7 @@ use askama::Template;
 use storybus_core::domain::connection::{Connection, Role};
 use storybus_core::domain::refusal::Refusal;
 use storybus_protocol::id::ConnectionKind::{self, Consumer, Operator, Producer};
+use storybus_protocol::rights::{ManageBus, ManageWorkspace, ViewQueue, ViewWorkspace};
 
 use super::settings::{facts as settings, warnings};
 use crate::form::Form;
@@ -29,9 +30,13 @@ pub(super) fn link(v: &Visit, ending: &str) -> Link {
 
 pub(super) async fn get(v: &Visit) -> Result<Connection, Refusal> {
     match kind(v).0 {
-        Consumer => v.principal.consumer_get(v.tenant(), v.id()).await,
-        Producer => v.principal.producer_get(v.tenant(), v.id()).await,
-        Operator => v.principal.operator_get(v.id()).await,
+        Consumer => v.queue(ViewQueue).await.map(|found| found.consumer()),
+        Producer => v
+            .principal
+            .producer(v.tenant(), v.id(), ViewWorkspace)
+            .await
+            .map(|found| found.producer()),
+        Operator => v.principal.operator(v.id()).await.map(|found| found.operator()),
     }
 }
 
@@ -55,19 +60,24 @@ pub(crate) async fn list(v: &Visit) -> Answer {
     let (title, mut found) = match kind(v).0 {
         Consumer => (
             "Consumers",
-            v.principal
-                .consumer_list(v.tenant(), v.cursor(), 2 * PAGE)
+            v.workspace(ViewWorkspace)
+                .await?
+                .consumer_list(v.cursor(), 2 * PAGE)
                 .await?,
         ),
         Producer => (
             "Producers",
-            v.principal
-                .producer_list(v.tenant(), v.cursor(), 2 * PAGE)
+            v.workspace(ViewWorkspace)
+                .await?
+                .producer_list(v.cursor(), 2 * PAGE)
                 .await?,
         ),
         Operator => (
             "Operators",
-            v.principal.operator_list(v.cursor(), 2 * PAGE).await?,
+            v.principal
+                .whole_bus(ManageBus)?
+                .operator_list(v.cursor(), 2 * PAGE)
+                .await?,
         ),
     };
     found
@@ -100,7 +110,7 @@ pub(crate) async fn show(v: &Visit) -> Answer {
 async fn consequences(v: &Visit, kind: ConnectionKind) -> Result<String, Refusal> {
     Ok(match kind {
         // A consumer whose queue cannot be read must be deletable too.
-        Consumer => match v.principal.consumer_queue(v.tenant(), v.id()).await {
+        Consumer => match v.queue(ViewQueue).await?.counts().await {
             Ok(queue) => format!(
                 "Its queue is deleted with it, with {} and {}{}. It gets no kill of the stories that it shows.",
                 text::count(queue.visible + queue.in_flight, "message"),
@@ -114,7 +124,13 @@ async fn consequences(v: &Visit, kind: ConnectionKind) -> Result<String, Refusal
             Err(_) => "Its queue, its waiting messages and its dead letters are deleted with it.".to_owned(),
         },
         Producer => {
-            let owners = match v.principal.tenant_get(v.tenant()).await?.enforce_story_owner {
+            let owners = match v
+                .workspace(ViewWorkspace)
+                .await?
+                .stored()
+                .clone()
+                .enforce_story_owner
+            {
                 true => {
                     " This workspace enforces owners, so hand over its stories: until then the bus refuses another producer's snapshots of them, even a kill."
                 }
@@ -138,9 +154,15 @@ pub(crate) async fn delete(v: &Visit) -> Answer {
     .says(consequences(v, kind).await?);
     let write = async {
         match kind {
-            Consumer => v.principal.consumer_delete(v.tenant(), v.id()).await?,
-            Producer => v.principal.producer_delete(v.tenant(), v.id()).await?,
-            Operator => v.principal.operator_delete(v.id()).await?,
+            Consumer => v.queue(ManageWorkspace).await?.consumer_delete().await?,
+            Producer => {
+                v.principal
+                    .producer(v.tenant(), v.id(), ManageWorkspace)
+                    .await?
+                    .producer_delete()
+                    .await?
+            }
+            Operator => v.principal.operator(v.id()).await?.operator_delete().await?,
         }
         redirect(link(v, "s").with("done", "deleted"))
     };

@@ -10,6 +10,7 @@ use storybus_core::domain::time::{Millis, ceil_millis};
 use storybus_core::ops::admin::MAX_PAGE;
 use storybus_protocol::admin::{Change, Difference};
 use storybus_protocol::id::MessageId;
+use storybus_protocol::rights::{ReadMessage, ReadStory, ViewWorkspace};
 use storybus_protocol::rule;
 
 use super::story::label;
@@ -76,8 +77,9 @@ async fn message_id(v: &Visit, name: &str) -> Result<String, Refusal> {
     let (mut found, mut after) = (None, None);
     for _ in 0..PAGES_SEARCHED {
         let messages = v
-            .inspector
-            .story_timeline(v.tenant(), story, after.as_deref(), MAX_PAGE)
+            .views(ViewWorkspace)
+            .await?
+            .story_timeline(story, after.as_deref(), MAX_PAGE)
             .await?
             .messages;
         let has_number = |head: &&Head| head.about.sequence_number.as_deref() == Some(wanted);
@@ -100,7 +102,11 @@ async fn message_id(v: &Visit, name: &str) -> Result<String, Refusal> {
 
 pub(crate) async fn show(v: &Visit) -> Answer {
     let (old, new) = (message_id(v, "old").await?, message_id(v, "new").await?);
-    let difference = v.inspector.message_difference(v.tenant(), &old, &new).await?;
+    let difference = v
+        .views(ReadStory)
+        .await?
+        .message_difference(old.parse(), new.parse())
+        .await?;
     let heads = [head(v, &old).await?, head(v, &new).await?];
     page(
         format!(
@@ -113,5 +119,5 @@ pub(crate) async fn show(v: &Visit) -> Answer {
 }
 
 async fn head(v: &Visit, id: &str) -> Result<Head, Refusal> {
-    Ok(v.inspector.message_get(v.tenant(), id).await?.head)
+    Ok(v.views(ReadMessage).await?.message_get(id.parse()).await?.head)
 }

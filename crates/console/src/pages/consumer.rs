@@ -5,6 +5,7 @@ use storybus_core::domain::refusal::Refusal;
 use storybus_core::ops::admin::ConsumerMembers;
 use storybus_protocol::finding::NextStep;
 use storybus_protocol::health::Problem;
+use storybus_protocol::rights::{ControlQueue, ViewQueue};
 
 use super::clients::Details;
 use super::diagnosis::Diagnosis;
@@ -25,8 +26,8 @@ struct Consumer<'a> {
 }
 
 pub(crate) async fn show(v: &Visit) -> Answer {
-    let consumer = v.principal.consumer_get(v.tenant(), v.id()).await?;
-    let d = Diagnosis::of(v, v.inspector.health_get(v.tenant(), v.id()).await?);
+    let consumer = v.queue(ViewQueue).await?.consumer();
+    let d = Diagnosis::of(v, storybus_inspect::health_of(&v.queue(ViewQueue).await?).await?);
     let is_paused = d.health.problems.contains(&Problem::Paused);
     let alert = d
         .severity()
@@ -46,7 +47,7 @@ pub(crate) async fn show(v: &Visit) -> Answer {
 }
 
 async fn confirmation(v: &Visit, verb: &str) -> Result<Form, Refusal> {
-    let name = v.principal.consumer_get(v.tenant(), v.id()).await?.name;
+    let name = v.queue(ViewQueue).await?.consumer().name;
     Ok(Form::new(
         v,
         format!("{verb} {name}?"),
@@ -60,7 +61,7 @@ async fn set_paused(v: &Visit, paused: bool) -> Answer {
         paused: Some(paused),
         ..ConsumerMembers::default()
     };
-    v.principal.consumer_update(v.tenant(), v.id(), &members).await?;
+    v.queue(ControlQueue).await?.consumer_update(&members).await?;
     redirect(
         v.about("consumer")
             .with("done", if paused { "paused" } else { "resumed" }),
@@ -68,7 +69,7 @@ async fn set_paused(v: &Visit, paused: bool) -> Answer {
 }
 
 pub(crate) async fn pause(v: &Visit) -> Answer {
-    let consumer = v.principal.consumer_get(v.tenant(), v.id()).await?;
+    let consumer = v.queue(ViewQueue).await?.consumer();
     let effect = match consumer.has_direct_reader() && v.bus.limits().role_arn_prefix.is_some() {
         true => NextStep::StopReader.advice().unwrap_or_default(),
         false => "It gets no messages until you resume it. Messages wait for up to 14 days.",
@@ -98,7 +99,7 @@ pub(crate) async fn enable(v: &Visit) -> Answer {
         ..ConsumerMembers::default()
     };
     let write = async {
-        v.principal.consumer_update(v.tenant(), v.id(), &members).await?;
+        v.queue(ControlQueue).await?.consumer_update(&members).await?;
         redirect(v.about("consumer").with("done", "saved"))
     };
     let form = confirmation(v, "Enable")
@@ -108,7 +109,7 @@ pub(crate) async fn enable(v: &Visit) -> Answer {
 }
 
 pub(crate) async fn purge(v: &Visit) -> Answer {
-    let preview = v.principal.purge_preview(v.tenant(), v.id()).await?;
+    let preview = v.queue(ViewQueue).await?.purge_preview().await?;
     let messages = text::count(preview.messages, "message");
     let mut form = confirmation(v, "Purge the queue of")
         .await?
@@ -125,7 +126,7 @@ pub(crate) async fn purge(v: &Visit) -> Answer {
     let lasts = !v.bus.ports().capabilities.purge_lasts.is_zero();
     form = form.says_if_any(lasts.then_some(SLOW_PURGE));
     let write = async {
-        let purged = v.principal.consumer_purge(v.tenant(), v.id()).await?;
+        let purged = v.queue(ControlQueue).await?.purge().await?;
         let done = v.about("consumer").with("done", "purged").with("count", purged);
         // SQS does not say how old its messages are, so the operator must check this time in the replay's form.
         let unknown = lasts.then(|| v.now.minus(std::time::Duration::from_hours(24)));

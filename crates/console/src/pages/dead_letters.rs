@@ -7,10 +7,11 @@ use askama::Template;
 use storybus_core::domain::dead_letter::{Cause, DeadLetterFilter, DeadLetterHead};
 use storybus_core::domain::refusal::{Refusal, RefusalKind};
 use storybus_core::domain::time::Millis;
+use storybus_core::ops::dead_letter_list::DeadLetterSummary;
 use storybus_core::ops::dead_letters::{Group, groups};
 use storybus_core::ops::jobs::{DeadLetterSelection as _, RedriveMembers};
-use storybus_core::ops::rights::DeadLetterSummary;
 use storybus_protocol::admin::{KEPT_LETTERS_NOTE, Queue, Takedown};
+use storybus_protocol::rights::{ControlQueue, ReadMessage, ReadQueue, Redeliver, ViewQueue};
 use storybus_protocol::rule;
 
 use super::jobs::overlap_warning;
@@ -80,13 +81,10 @@ impl List<'_> {
 }
 
 pub(crate) async fn list(v: &Visit) -> Answer {
-    let consumer = v.principal.consumer_get(v.tenant(), v.id()).await?;
+    let consumer = v.queue(ViewQueue).await?.consumer();
 
-    let queue = v.principal.consumer_queue(v.tenant(), v.id()).await?.into();
-    let scanned = v
-        .principal
-        .dead_letter_scan(v.tenant(), v.id(), v.cursor())
-        .await?;
+    let queue = v.queue(ViewQueue).await?.counts().await?.into();
+    let scanned = v.queue(ViewQueue).await?.dead_letter_scan(v.cursor()).await?;
     let groups = groups(&scanned.entries);
     let chosen = chosen(v, &groups);
     let counted = (scanned.next.is_some() || v.cursor().is_some()).then_some(scanned.entries.len());
@@ -100,10 +98,7 @@ pub(crate) async fn list(v: &Visit) -> Answer {
         scanned.next
     };
     letters.truncate(PAGE);
-    let rows = v
-        .principal
-        .dead_letter_summaries(v.tenant(), v.id(), letters)
-        .await?;
+    let rows = v.queue(ViewQueue).await?.dead_letter_summaries(letters).await?;
     let name = &consumer.name;
     page(
         format!("Dead letters of {name}"),
@@ -131,7 +126,7 @@ struct Selection {
 
 impl Selection {
     async fn of(v: &Visit) -> Result<Self, Refusal> {
-        let consumer = v.principal.consumer_get(v.tenant(), v.id()).await?.name;
+        let consumer = v.queue(ViewQueue).await?.consumer().name;
         let Ok(until) = v.query.text("until").parse().map(Millis) else {
             let ids = v.query.all("m");
             if ids.is_empty() {
@@ -152,10 +147,11 @@ impl Selection {
         };
         // The action takes the whole queue, so the count begins at its start. In a queue that is too
         // long for one scan, the chosen reason may occur only after the list's cursor.
-        let scanned = v.principal.dead_letter_scan(v.tenant(), v.id(), None).await?;
+        let scanned = v.queue(ViewQueue).await?.dead_letter_scan(None).await?;
         let listed = if scanned.next.is_some() && v.cursor().is_some() {
-            v.principal
-                .dead_letter_scan(v.tenant(), v.id(), v.cursor())
+            v.queue(ViewQueue)
+                .await?
+                .dead_letter_scan(v.cursor())
                 .await?
                 .entries
         } else {
@@ -202,10 +198,7 @@ impl Selection {
 
     async fn narrow_to_outdated(&mut self, v: &Visit) -> Result<(), Refusal> {
         self.members.only_outdated = Some(true);
-        let preview = v
-            .principal
-            .redrive_preview(v.tenant(), v.id(), &self.members)
-            .await?;
+        let preview = v.queue(ViewQueue).await?.redrive_preview(&self.members).await?;
         let bound = if preview.complete { "" } else { "at least " };
         self.amount = format!("{bound}{}", text::count(preview.count, "outdated dead letter"));
         let with = self
@@ -243,8 +236,9 @@ impl Selection {
 pub(crate) async fn redrive(v: &Visit) -> Answer {
     let mut selection = Selection::of(v).await?;
     let preview = v
-        .principal
-        .redrive_preview(v.tenant(), v.id(), &selection.members)
+        .queue(ViewQueue)
+        .await?
+        .redrive_preview(&selection.members)
         .await?;
     // Someone who has chosen only outdated snapshots means those.
     let are_all_outdated = preview.complete && preview.outdated == preview.count;
@@ -281,7 +275,7 @@ pub(crate) async fn redrive(v: &Visit) -> Answer {
         ..selection.members
     };
     let write = async {
-        let job = v.principal.redrive_start(v.tenant(), v.id(), &members).await?;
+        let job = v.queue(Redeliver).await?.redrive_start(&members).await?;
         redirect(v.to("job").id(job.id))
     };
     form.handle(v, write).await
@@ -294,8 +288,9 @@ pub(crate) async fn delete(v: &Visit) -> Answer {
         selection.narrow_to_outdated(v).await?;
     } else if !v.is_post {
         let preview = v
-            .principal
-            .redrive_preview(v.tenant(), v.id(), &selection.members)
+            .queue(ViewQueue)
+            .await?
+            .redrive_preview(&selection.members)
             .await?;
         let found = preview.takedowns.and_then(|takedowns| takedowns.warning());
         warning = found.map(|it| it + " Redrive it, or have the producer kill the story again.");
@@ -308,8 +303,9 @@ pub(crate) async fn delete(v: &Visit) -> Answer {
     }
     let write = async {
         let deleted = v
-            .principal
-            .dead_letter_delete(v.tenant(), v.id(), &selection.members, v.query.get("after"))
+            .queue(ControlQueue)
+            .await?
+            .dead_letter_delete(&selection.members, v.query.get("after"))
             .await?;
         let Some(next) = deleted.next else {
             return redirect(
@@ -347,8 +343,9 @@ struct Parts<'a> {
 pub(crate) async fn download(v: &Visit) -> Answer {
     let (members, after) = (Selection::of(v).await?.members, v.query.get("after"));
     let part = v
-        .principal
-        .dead_letter_export(v.tenant(), v.id(), &members, after)
+        .queue(ReadQueue)
+        .await?
+        .dead_letter_export(&members, after)
         .await?;
     if (part.next.is_some() || after.is_some()) && v.query.get("part").is_none() {
         return page(
@@ -360,8 +357,9 @@ pub(crate) async fn download(v: &Visit) -> Answer {
             },
         );
     }
-    v.principal
-        .audit_download("dead_letters", &[v.tenant(), v.id()], part.entries.len())
+    v.workspace(ReadMessage)
+        .await?
+        .audit_download("dead_letters", v.id(), part.entries.len())
         .await?;
     let bodies: Vec<&[u8]> = part.entries.iter().map(|letter| &*letter.body).collect();
     reply::download(

@@ -1,9 +1,9 @@
 //! Prints the bus's findings about a consumer: each cause as a sentence, and each next step as a link.
 
-use storybus_core::ops::rights::Action;
 use storybus_protocol::finding::{Finding, FindingCause as Cause, NextStep, Severity};
 use storybus_protocol::health::{FailurePattern, Health, Problem};
 use storybus_protocol::push::LastAnswer;
+use storybus_protocol::rights::Action;
 
 use crate::chart::Chart;
 use crate::link::Link;

@@ -5,6 +5,7 @@ use storybus_core::domain::job::{Job, JobState, Work};
 use storybus_core::domain::refusal::Refusal;
 use storybus_protocol::demo::{DEMO_CONSUMERS, DEMO_WORKSPACE};
 use storybus_protocol::finding::NextStep;
+use storybus_protocol::rights::{CancelJob, ViewJobs, ViewQueue, ViewWorkspace};
 
 use super::names::Names;
 use super::story::holders::{SnapshotHolders, TELL_BY_HAND};
@@ -42,7 +43,7 @@ fn consumer(job: &Job) -> &str {
 
 /// For a form that starts a job, if the page's consumer has an unfinished one.
 pub(super) async fn overlap_warning(v: &Visit) -> Result<Option<String>, Refusal> {
-    let running = v.principal.consumer_jobs_running(v.tenant(), v.id()).await?;
+    let running = v.queue(ViewQueue).await?.consumer_jobs_running().await?;
     Ok(running.last().map(|job| {
         format!(
             "The job {} for this consumer has not finished. Two jobs keep no order between their events. If that matters, wait until Jobs shows no unfinished job for it.",
@@ -90,8 +91,9 @@ struct List<'a> {
 
 pub(crate) async fn list(v: &Visit) -> Answer {
     let found = v
-        .principal
-        .job_search(v.tenant(), v.cursor(), PAGE, |_| true)
+        .workspace(ViewJobs)
+        .await?
+        .job_search(v.cursor(), PAGE, |_| true)
         .await?;
     page(
         "Jobs",
@@ -117,7 +119,7 @@ struct Details<'a> {
 }
 
 pub(crate) async fn show(v: &Visit) -> Answer {
-    let job = &v.principal.job_get(v.tenant(), v.id()).await?;
+    let job = &v.workspace(ViewJobs).await?.job_get(v.id().parse()).await?;
     let mut named = Vec::new();
     if let Work::Erasure(erasure) = &job.work {
         named.extend(erasure.told.iter().chain(erasure.tell_by_hand.iter().flatten()));
@@ -132,7 +134,11 @@ pub(crate) async fn show(v: &Visit) -> Answer {
     if let Work::Erasure(erasure) = &job.work
         && erasure.is_published
     {
-        let status = v.inspector.story_status(v.tenant(), &erasure.story_id).await?;
+        let status = v
+            .views(ViewWorkspace)
+            .await?
+            .story_status(&erasure.story_id)
+            .await?;
         is_reset = !status.erased;
         holders = status.erased.then(|| SnapshotHolders::new(v, &status));
     }
@@ -151,7 +157,7 @@ pub(crate) async fn show(v: &Visit) -> Answer {
 }
 
 pub(crate) async fn cancel(v: &Visit) -> Answer {
-    let job = v.principal.job_get(v.tenant(), v.id()).await?;
+    let job = v.workspace(ViewJobs).await?.job_get(v.id().parse()).await?;
     let form = Form::new(
         v,
         format!("Cancel this {}?", job.kind()),
@@ -163,7 +169,7 @@ pub(crate) async fn cancel(v: &Visit) -> Answer {
         text::count(job.moved, "message")
     ));
     let write = async {
-        v.principal.job_cancel(v.tenant(), v.id()).await?;
+        v.workspace(CancelJob).await?.job_cancel(v.id().parse()).await?;
         redirect(v.about("job"))
     };
     form.handle(v, write).await

@@ -14,6 +14,7 @@ use storybus_protocol::admin::{
 use storybus_protocol::answer::MessageState;
 use storybus_protocol::id::ConnectionId;
 use storybus_protocol::push::PushAttempt;
+use storybus_protocol::rights::{ReadMessage, TraceMessage, ViewQueue, ViewWorkspace};
 use storybus_protocol::rule;
 
 use super::names::Names;
@@ -52,12 +53,9 @@ async fn failed_pushes(v: &Visit, trace: &MessageTrace) -> HashMap<ConnectionId,
     for consumer in queued.take(PAGE) {
         let id = &consumer.client_id;
         reads.push(async move {
-            v.principal
-                .consumer_get(v.tenant(), id.as_str())
-                .await
-                .ok()?
-                .push()?;
-            let attempts = (v.principal).push_attempt_list(v.tenant(), id.as_str(), Some(trace.message_id));
+            let queue = v.principal.queue(v.tenant(), id.as_str(), ViewQueue).await.ok()?;
+            queue.consumer().push()?;
+            let attempts = queue.push_attempt_list(Some(trace.message_id));
             let last = attempts.await.ok()?.into_iter().find(|attempt| attempt.waiting)?;
             Some((id.clone(), last))
         });
@@ -119,7 +117,7 @@ impl Message<'_> {
 }
 
 async fn trace(v: &Visit) -> Result<MessageTrace, Refusal> {
-    match v.inspector.message_trace(v.tenant(), v.id()).await {
+    match v.views(TraceMessage).await?.message_trace(v.id().parse()).await {
         Ok(trace) => Ok(trace),
         Err(refusal) if refusal.kind != RefusalKind::NotFound => Err(refusal),
         _ => {
@@ -147,12 +145,13 @@ pub(crate) async fn show(v: &Visit) -> Answer {
     let (mut neighbours, mut message) = (Neighbours::default(), None);
     if trace.archived && v.may_view() {
         neighbours = v
-            .inspector
-            .message_neighbours(v.tenant(), trace.message_id)
+            .views(ViewWorkspace)
+            .await?
+            .message_neighbours(trace.message_id)
             .await?;
     }
     if trace.archived && v.may_read() {
-        message = Some(v.inspector.message_get(v.tenant(), v.id()).await?);
+        message = Some(v.views(ReadMessage).await?.message_get(v.id().parse()).await?);
     }
     let producer = v.consumer().is_none().then_some(trace.producer_id.as_str());
     let names = Names::of(v, producer.into_iter().collect()).await;
@@ -205,9 +204,10 @@ pub(crate) async fn show(v: &Visit) -> Answer {
 
 pub(crate) async fn download(v: &Visit) -> Answer {
     let id = trace(v).await?.message_id.to_string();
-    let message = v.inspector.message_get(v.tenant(), &id).await?;
-    v.principal
-        .audit_download("message", &[v.tenant(), &id], 1)
+    let message = v.views(ReadMessage).await?.message_get(id.parse()).await?;
+    v.workspace(ReadMessage)
+        .await?
+        .audit_download("message", &id, 1)
         .await?;
     reply::download(&id, message.body)
 }

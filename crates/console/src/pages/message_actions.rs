@@ -5,6 +5,7 @@ use storybus_inspect::history::Title;
 use storybus_json::Document;
 use storybus_protocol::admin::{INBOX_NOTE, Takedown};
 use storybus_protocol::id::MessageId;
+use storybus_protocol::rights::{ReadMessage, Redeliver, TraceMessage, ViewQueue};
 
 use super::jobs::overlap_warning;
 use crate::form::Form;
@@ -28,7 +29,13 @@ fn confirmation(v: &Visit, title: String, button: String) -> Form {
 /// Adds the story of the message that a form gives up, and whether the message takes that story down.
 pub(super) async fn name_story(v: &Visit, form: Form) -> Form {
     // A message that the archive lacks can be given up all the same.
-    let Ok(trace) = v.inspector.message_trace(v.tenant(), v.query.text("m")).await else {
+    let trace = async {
+        v.views(TraceMessage)
+            .await?
+            .message_trace(v.query.text("m").parse())
+            .await
+    };
+    let Ok(trace) = trace.await else {
         return form;
     };
     let story = match (headline(v, trace.message_id).await, trace.story_id) {
@@ -48,25 +55,29 @@ pub(super) async fn name_story(v: &Visit, form: Form) -> Form {
 
 /// The headline in a message, if it has one and the person may read it.
 pub(super) async fn headline(v: &Visit, id: MessageId) -> Option<String> {
-    let message = v.inspector.message_get(v.tenant(), &id.to_string()).await.ok()?;
+    let message = v.views(ReadMessage).await.ok()?.message_get(Ok(id)).await.ok()?;
     let document = Document::parse(&message.body).ok()?;
     Title::of(document.root().get("payload")?).headline
 }
 
 pub(crate) async fn resend(v: &Visit) -> Answer {
-    let name = v.principal.consumer_get(v.tenant(), v.id()).await?.name;
+    let name = v.queue(ViewQueue).await?.consumer().name;
     let message = v.query.text("m");
     let members = ReplayMembers {
         message_ids: Some(vec![message.to_owned()]),
         ..ReplayMembers::default()
     };
     let write = async {
-        let job = v.principal.replay_start(v.tenant(), v.id(), &members).await?;
+        let job = v.queue(Redeliver).await?.replay_start(&members).await?;
         redirect(v.to("job").id(job.id))
     };
     let mut form = confirmation(v, format!("Resend this message to {name}?"), format!("Resend to {name}"))
         .says("It goes to the end of the queue, behind the later messages of its story. The consumer's filter applies.");
-    if v.inspector.is_outdated_snapshot(v.tenant(), message).await? {
+    if v.views(TraceMessage)
+        .await?
+        .is_outdated_snapshot(message.parse())
+        .await?
+    {
         form =
             form.says("This snapshot is outdated, so the bus sends the story's newest one again after it.");
     }
@@ -77,11 +88,12 @@ pub(crate) async fn resend(v: &Visit) -> Answer {
 }
 
 pub(crate) async fn dead_letter(v: &Visit) -> Answer {
-    let name = v.principal.consumer_get(v.tenant(), v.id()).await?.name;
+    let name = v.queue(ViewQueue).await?.consumer().name;
     let write = async {
         let order = v
-            .principal
-            .message_dead_letter(v.tenant(), v.id(), v.query.text("m"))
+            .queue(Redeliver)
+            .await?
+            .message_dead_letter(v.query.text("m").parse())
             .await?;
         redirect(message_page(v).with("done", if order.done { "given-up" } else { "give-up-ordered" }))
     };

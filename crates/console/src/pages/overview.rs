@@ -9,6 +9,7 @@ use storybus_core::domain::time::Millis;
 use storybus_protocol::admin::StoryTrouble;
 use storybus_protocol::finding::{Finding, FindingCause, NextStep, Severity};
 use storybus_protocol::id::WorkspaceId;
+use storybus_protocol::rights::{ViewAccount, ViewWorkspace};
 
 use super::diagnosis::Diagnosis;
 use super::jobs::JobTable;
@@ -100,7 +101,8 @@ impl Overview<'_> {
 }
 
 pub(crate) async fn show(v: &Visit) -> Answer {
-    let mut list = v.inspector.findings(None, v.cursor(), CONSUMERS).await?;
+    let mut list =
+        storybus_inspect::findings(&v.principal.whole_bus(ViewAccount)?, None, v.cursor(), CONSUMERS).await?;
     let (mut all, mut jobs) = (Vec::new(), Vec::<Job>::new());
     for workspace in &mut list.tenants {
         all.extend(
@@ -109,7 +111,15 @@ pub(crate) async fn show(v: &Visit) -> Answer {
                 .drain(..)
                 .map(|health| Diagnosis::of(v, health)),
         );
-        jobs.extend(v.principal.jobs_running(&workspace.tenant).await?);
+        // The visit has read the workspaces already. One that is newer has no jobs yet.
+        if let Some(stored) = v.workspaces.iter().find(|it| it.id == workspace.tenant) {
+            jobs.extend(
+                v.principal
+                    .within(stored.clone(), ViewWorkspace)?
+                    .jobs_running()
+                    .await?,
+            );
+        }
     }
     jobs.truncate(PAGE);
     all.sort_by_cached_key(|d| {
@@ -124,8 +134,9 @@ pub(crate) async fn show(v: &Visit) -> Answer {
     let stopped = all.split_off(all.partition_point(|d| d.severity().needs_attention()));
     let is_unused = match &v.workspaces[..] {
         [only] => v
-            .inspector
-            .story_search(only.id.as_str(), "", None, 1)
+            .views_of(only.id.as_str(), ViewWorkspace)
+            .await?
+            .story_search("", None, 1)
             .await?
             .entries
             .is_empty(),

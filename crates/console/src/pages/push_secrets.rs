@@ -2,6 +2,7 @@
 
 use askama::Template;
 use storybus_protocol::push::PushSecret;
+use storybus_protocol::rights::{ManageWorkspace, ViewQueue};
 
 use crate::form::Form;
 use crate::reply::{Answer, page, redirect};
@@ -15,7 +16,7 @@ struct Secrets<'a> {
 }
 
 pub(crate) async fn list(v: &Visit) -> Answer {
-    let consumer = v.principal.consumer_get(v.tenant(), v.id()).await?;
+    let consumer = v.queue(ViewQueue).await?.consumer();
     let secrets = consumer
         .push()
         .map(|push| push.secrets.clone())
@@ -27,10 +28,10 @@ pub(crate) async fn list(v: &Visit) -> Answer {
 }
 
 pub(crate) async fn create(v: &Visit) -> Answer {
-    let name = v.principal.consumer_get(v.tenant(), v.id()).await?.name;
+    let name = v.queue(ViewQueue).await?.consumer().name;
     let title = format!("Create a second signing secret for {name}?");
     let write = async {
-        v.principal.push_secret_create(v.tenant(), v.id()).await?;
+        v.queue(ManageWorkspace).await?.push_secret_create().await?;
         redirect(v.about("push-secrets").with("done", "saved"))
     };
     Form::new(v, title, "Create the secret", v.about("push-secrets"))
@@ -40,11 +41,14 @@ pub(crate) async fn create(v: &Visit) -> Answer {
 }
 
 pub(crate) async fn delete(v: &Visit) -> Answer {
-    let name = v.principal.consumer_get(v.tenant(), v.id()).await?.name;
+    let name = v.queue(ViewQueue).await?.consumer().name;
     let title = format!("Delete a signing secret of {name}?");
     let write = async {
         let secret = v.query.text("secret");
-        v.principal.push_secret_delete(v.tenant(), v.id(), secret).await?;
+        v.queue(ManageWorkspace)
+            .await?
+            .push_secret_delete(secret.parse())
+            .await?;
         redirect(v.about("push-secrets").with("done", "deleted"))
     };
     Form::new(v, title, "Delete the secret", v.about("push-secrets"))

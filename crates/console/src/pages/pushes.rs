@@ -10,6 +10,7 @@ use storybus_core::ops::push::Order;
 use storybus_json::Document;
 use storybus_protocol::id::MessageId;
 use storybus_protocol::push::{PushAttempt, PushResult};
+use storybus_protocol::rights::{ReadQueue, Redeliver, ViewQueue};
 
 use super::message_actions::{ONLY_THIS_MESSAGE, headline, name_story};
 use crate::form::Form;
@@ -108,8 +109,8 @@ fn attempts_at(v: &Visit, message: &str) -> Link {
 }
 
 pub(crate) async fn attempts(v: &Visit) -> Answer {
-    let (consumer, message) = (v.principal.consumer_get(v.tenant(), v.id()).await?, message(v)?);
-    let attempts = v.principal.push_attempt_list(v.tenant(), v.id(), message).await?;
+    let (consumer, message) = (v.queue(ViewQueue).await?.consumer(), message(v)?);
+    let attempts = v.queue(ViewQueue).await?.push_attempt_list(message).await?;
     let waiting = attempts
         .iter()
         .rev()
@@ -122,12 +123,12 @@ pub(crate) async fn attempts(v: &Visit) -> Answer {
     let listed = attempts.iter().filter(|attempt| attempt.waiting).count() as u64;
     let mut unlisted = 0;
     if listed > 0 && message.is_none() {
-        let queue = v.principal.consumer_queue(v.tenant(), v.id()).await?;
+        let queue = v.queue(ViewQueue).await?.counts().await?;
         unlisted = (queue.visible + queue.in_flight).saturating_sub(listed);
     }
     let headlines = join_all(reads).await.into_iter().flatten().collect();
     let pushed = match message.filter(|_| v.may_read()) {
-        Some(id) => v.principal.pushed_message(v.tenant(), v.id(), id).await?,
+        Some(id) => v.queue(ReadQueue).await?.pushed_message(id).await?,
         None => None,
     };
     let document = pushed
@@ -178,17 +179,20 @@ fn confirmation(v: &Visit, title: &str, button: &str) -> Form {
 
 async fn place(v: &Visit, order: Order, done: &str) -> Answer {
     let message = v.query.text("m");
-    v.principal.push_order(v.tenant(), v.id(), message, order).await?;
-    let consumer = v.principal.consumer_get(v.tenant(), v.id()).await?;
+    v.queue(Redeliver)
+        .await?
+        .push_order(message.parse(), order)
+        .await?;
+    let consumer = v.queue(ViewQueue).await?.consumer();
     let is_stopped =
         consumer.disabled || matches!(&consumer.role, Role::Consumer(settings) if settings.paused);
     redirect(attempts_at(v, message).with("done", if is_stopped { "on-resume" } else { done }))
 }
 
 pub(crate) async fn test(v: &Visit) -> Answer {
-    let name = v.principal.consumer_get(v.tenant(), v.id()).await?.name;
+    let name = v.queue(ViewQueue).await?.consumer().name;
     let write = async {
-        let attempt = v.principal.push_test(v.tenant(), v.id()).await?;
+        let attempt = v.queue(Redeliver).await?.push_test().await?;
         redirect(attempts_at(v, &attempt.message_id.to_string()))
     };
     Form::new(v, format!("Send a test request to {name}?"), "Send the test request", v.about("consumer"))

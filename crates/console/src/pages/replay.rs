@@ -1,11 +1,12 @@
 //! A replay: choose a range or the last snapshots, look at the preview, start the job.
 
 use std::time::Duration;
-use storybus_core::ops::admin::{ConsumerMembers, Members as _, Warning};
 
 use askama::Template;
 use storybus_core::domain::time::Millis;
+use storybus_core::ops::admin::{ConsumerMembers, Members as _, Warning};
 use storybus_core::ops::jobs::{ReplayMembers, ReplayPreview};
+use storybus_protocol::rights::{Redeliver, ViewQueue};
 
 use super::jobs::overlap_warning;
 use crate::form::{Field, Form, Input};
@@ -28,7 +29,7 @@ struct Preview<'a> {
 }
 
 pub(crate) async fn show(v: &Visit) -> Answer {
-    let name = v.principal.consumer_get(v.tenant(), v.id()).await?.name;
+    let name = v.queue(ViewQueue).await?.consumer().name;
     let range = v.range();
     let [from, to] = range.clone().unwrap_or_default();
     let form = form(
@@ -57,10 +58,10 @@ pub(crate) async fn show(v: &Visit) -> Answer {
     let answer = async {
         range?;
         if v.is_post {
-            let job = v.principal.replay_start(v.tenant(), v.id(), &members).await?;
+            let job = v.queue(Redeliver).await?.replay_start(&members).await?;
             return redirect(v.to("job").id(job.id));
         }
-        let preview = v.principal.replay_preview(v.tenant(), v.id(), &members).await?;
+        let preview = v.queue(ViewQueue).await?.replay_preview(&members).await?;
         let start = match preview.range {
             Some(range) => v
                 .here()

@@ -3,10 +3,10 @@
 use askama::Template;
 use storybus_core::domain::connection::Workspace;
 use storybus_core::domain::refusal::Refusal;
-use storybus_core::ops::rights::Action;
 use storybus_protocol::restore::{
     HELD_NOTE, OpenRestore, REORDERED_ADVICE, RESUME_NOTE, STEPS_AFTER_RESTORE, UNCHECKED_EVENTS,
 };
+use storybus_protocol::rights::{Action, ManageBus, ManageWorkspace, ViewWorkspace};
 
 use crate::form::Form;
 use crate::link::Link;
@@ -51,7 +51,12 @@ impl<'a> OpenRestores<'a> {
                 continue;
             }
             let tenant = workspace.id.as_str();
-            let restore = v.inspector.restore_status(tenant).await?.open;
+            let restore = v
+                .views_of(tenant, ViewWorkspace)
+                .await?
+                .restore_status()
+                .await?
+                .open;
             workspaces.extend(restore.map(|restore| RestoredWorkspace {
                 workspace,
                 restore,
@@ -77,7 +82,7 @@ impl<'a> OpenRestores<'a> {
 pub(crate) async fn resume(v: &Visit) -> Answer {
     let form = Form::new(v, "Resume the bus?", "Resume the bus", v.to("overview"));
     let write = async {
-        v.principal.restore_resume().await?;
+        v.principal.whole_bus(ManageBus)?.restore_resume().await?;
         redirect(v.to("overview").with("done", "resumed"))
     };
     form.dangerous().says(RESUME_NOTE).handle(v, write).await
@@ -87,7 +92,7 @@ pub(crate) async fn close(v: &Visit) -> Answer {
     let title = format!("Close the restore of {}?", v.workspace_name(v.tenant()));
     let mut form = Form::new(v, title, "Close the restore", v.to("overview"))
         .says("The overview then no longer shows it. A relay that comes later still resends its messages.");
-    let open = v.inspector.restore_status(v.tenant()).await?.open;
+    let open = v.views(ViewWorkspace).await?.restore_status().await?.open;
     if let Some(open) = &open
         && open.producers.len() + open.stories.len() > 0
     {
@@ -103,7 +108,7 @@ pub(crate) async fn close(v: &Visit) -> Answer {
             .says("Some stories may have events out of order. Only the open restore lists them.");
     }
     let write = async {
-        v.principal.restore_close(v.tenant()).await?;
+        v.workspace(ManageWorkspace).await?.restore_close().await?;
         redirect(v.to("overview").with("done", "closed"))
     };
     form.handle(v, write).await

@@ -6,8 +6,10 @@ use storybus_core::domain::connection::{Connection, Role, Workspace};
 use storybus_core::domain::refusal::{Refusal, RefusalKind};
 use storybus_core::ops::admin::MAX_PAGE;
 use storybus_core::ops::search::fold;
+use storybus_inspect::Inspector;
 use storybus_inspect::history::{Activity, ActivityQuery};
 use storybus_protocol::id::CorrelationId;
+use storybus_protocol::rights::{ManageBus, TraceMessage, ViewActivity, ViewJobs, ViewWorkspace};
 use storybus_protocol::rule;
 
 use super::refusal::Reasons;
@@ -76,7 +78,10 @@ fn is_called(client: &Connection, wanted: &str) -> bool {
 }
 
 async fn search<'a>(v: &Visit, workspace: &'a Workspace, wanted: &str) -> Result<Found<'a>, Refusal> {
-    let (principal, tenant) = (&v.principal, workspace.id.as_str());
+    let (tenant, handle) = (
+        workspace.id.as_str(),
+        v.principal.within(workspace.clone(), TraceMessage)?,
+    );
 
     let mut found = Found {
         workspace,
@@ -85,17 +90,27 @@ async fn search<'a>(v: &Visit, workspace: &'a Workspace, wanted: &str) -> Result
         refusals: Vec::new(),
         next: None,
     };
-    if let Some(trace) = if_there(v.inspector.message_trace(tenant, wanted).await)? {
+    if let Some(trace) = if_there(
+        Inspector::new(handle.with(TraceMessage)?)
+            .message_trace(wanted.parse())
+            .await,
+    )? {
         let name = trace.message_type.as_deref().unwrap_or(wanted);
         found.add("Message", name, "message", trace.message_id);
     }
     if v.may_view() {
-        if if_there(v.inspector.story_timeline(tenant, wanted, None, 1).await)?.is_some() {
+        if if_there(
+            Inspector::new(handle.with(ViewWorkspace)?)
+                .story_timeline(wanted, None, 1)
+                .await,
+        )?
+        .is_some()
+        {
             found.add("Story", wanted, "story", wanted);
         }
         // Logs and deliveries name a job with its kind.
         let job = wanted.split_once(':').map_or(wanted, |(_, id)| id);
-        if if_there(principal.job_get(tenant, job).await)?.is_some() {
+        if if_there(handle.with(ViewJobs)?.job_get(job.parse()).await)?.is_some() {
             found.add("Job", job, "job", job);
         }
         if tenant == wanted || fold(&workspace.name) == fold(wanted) {
@@ -105,12 +120,12 @@ async fn search<'a>(v: &Visit, workspace: &'a Workspace, wanted: &str) -> Result
             (
                 "Consumer",
                 "consumer",
-                principal.consumer_list(tenant, None, MAX_PAGE).await?,
+                handle.with(ViewWorkspace)?.consumer_list(None, MAX_PAGE).await?,
             ),
             (
                 "Producer",
                 "producer",
-                principal.producer_list(tenant, None, MAX_PAGE).await?,
+                handle.with(ViewWorkspace)?.producer_list(None, MAX_PAGE).await?,
             ),
         ];
         for (noun, page, clients) in lists {
@@ -122,9 +137,8 @@ async fn search<'a>(v: &Visit, workspace: &'a Workspace, wanted: &str) -> Result
     // A story's page has its refusals, and no refusal has the id of a client or a job.
     let may_be_refused = found.hits.iter().all(|hit| hit.noun == "Message");
     if let Ok(correlation) = wanted.parse::<CorrelationId>() {
-        let correlated = v
-            .inspector
-            .messages_correlated(&workspace.id, correlation, MOST)
+        let correlated = Inspector::new(handle.with(ViewActivity)?)
+            .messages_correlated(correlation, MOST)
             .await?;
         for story in correlated
             .story_ids
@@ -156,7 +170,9 @@ async fn search<'a>(v: &Visit, workspace: &'a Workspace, wanted: &str) -> Result
             limit: MOST,
             ..ActivityQuery::default()
         };
-        let refused = v.inspector.activity_list(tenant, &query).await?;
+        let refused = Inspector::new(handle.with(ViewActivity)?)
+            .activity_list(&query)
+            .await?;
         (found.refusals, found.next) = (refused.entries, refused.next);
     }
     Ok(found)
@@ -174,7 +190,12 @@ async fn search_everywhere<'a>(v: &'a Visit, wanted: &str) -> Result<Vec<Found<'
     if v.is_admin_of_all()
         && let Some(first) = found.first_mut()
     {
-        let operators = v.principal.operator_list(None, MAX_PAGE).await?.entries;
+        let operators = v
+            .principal
+            .whole_bus(ManageBus)?
+            .operator_list(None, MAX_PAGE)
+            .await?
+            .entries;
         for operator in operators.iter().filter(|operator| is_called(operator, wanted)) {
             first.add("Operator", &operator.name, "operator", &operator.id);
         }

@@ -2,9 +2,10 @@
 
 use askama::Template;
 use storybus_core::domain::connection::{Connection, Role};
-use storybus_core::ops::admin::{ConnectionPath, NewSecret, Warning};
+use storybus_core::domain::refusal::Refusal;
+use storybus_core::ops::admin::{NewSecret, Warning};
+use storybus_core::ops::rights::SecretsHandle;
 use storybus_protocol::client_setup::{self, FirstCommand};
-use storybus_protocol::id::ConnectionKind;
 
 use super::clients;
 use crate::form::Form;
@@ -40,13 +41,8 @@ impl Shown<'_> {
     }
 }
 
-fn path(v: &Visit) -> ConnectionPath<'_> {
-    let (kind, _) = clients::kind(v);
-    ConnectionPath {
-        kind,
-        tenant: (kind != ConnectionKind::Operator).then(|| v.tenant()),
-        id: v.id(),
-    }
+async fn secrets(v: &Visit) -> Result<SecretsHandle, Refusal> {
+    v.principal.secrets(clients::kind(v).0, v.tenant(), v.id()).await
 }
 
 pub(crate) async fn create(v: &Visit) -> Answer {
@@ -58,7 +54,7 @@ pub(crate) async fn create(v: &Visit) -> Answer {
         clients::link(v, "").id(v.id()),
     );
     let write = async {
-        let secret = Some(v.principal.secret_create(&path(v)).await?);
+        let secret = Some(secrets(v).await?.secret_create().await?);
         page(
             format!("New secret of {}", client.name),
             &Shown {
@@ -101,8 +97,9 @@ pub(crate) async fn delete(v: &Visit) -> Answer {
         form = form.says("It is the only secret of this client.");
     }
     let write = async {
-        v.principal
-            .secret_delete(&path(v), v.query.text("secret"))
+        secrets(v)
+            .await?
+            .secret_delete(v.query.text("secret").parse())
             .await?;
         redirect(back.with("done", "deleted"))
     };

@@ -6,6 +6,7 @@ use storybus_core::domain::refusal::{Refusal, RefusalKind};
 use storybus_core::domain::time::Millis;
 use storybus_inspect::history::{ChangedStory, MarkedStory, StoryFilter, Title, TitledStory};
 use storybus_protocol::admin::StoryTrouble;
+use storybus_protocol::rights::ViewWorkspace;
 
 use super::story::words;
 use crate::link::Link;
@@ -154,8 +155,9 @@ pub(crate) async fn list(v: &Visit) -> Answer {
         let wanted =
             wanted.ok_or_else(|| Refusal::request_invalid("", "the address names no mark of a story"))?;
         let found = v
-            .inspector
-            .marked_stories(v.tenant(), wanted, &filter, v.cursor(), PAGE)
+            .views(ViewWorkspace)
+            .await?
+            .marked_stories(wanted, &filter, v.cursor(), PAGE)
             .await?;
         list.rows = found
             .entries
@@ -169,8 +171,9 @@ pub(crate) async fn list(v: &Visit) -> Answer {
     }
     if !list.by_beginning {
         match v
-            .inspector
-            .stories_by_change(v.tenant(), &filter, v.cursor(), PAGE)
+            .views(ViewWorkspace)
+            .await?
+            .stories_by_change(&filter, v.cursor(), PAGE)
             .await
         {
             Ok(found) => {
@@ -190,8 +193,9 @@ pub(crate) async fn list(v: &Visit) -> Answer {
     }
     if list.by_beginning {
         let found = v
-            .inspector
-            .story_search(v.tenant(), filter.search, v.cursor(), PAGE)
+            .views(ViewWorkspace)
+            .await?
+            .story_search(filter.search, v.cursor(), PAGE)
             .await?;
         list.rows = found
             .entries
@@ -201,7 +205,7 @@ pub(crate) async fn list(v: &Visit) -> Answer {
         list.next = found.next;
     }
     let digests: Vec<_> = list.rows.iter().map(|row| row.digest).collect();
-    let troubles = v.inspector.story_troubles(v.tenant(), &digests).await?;
+    let troubles = v.views(ViewWorkspace).await?.story_troubles(&digests).await?;
     for (row, troubles) in list.rows.iter_mut().zip(troubles) {
         row.marks.splice(..0, troubles.into_iter().map(mark));
     }

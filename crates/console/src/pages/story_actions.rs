@@ -6,6 +6,7 @@ use storybus_core::ops::admin::MAX_PAGE;
 use storybus_protocol::admin::{
     DISMISSAL_NOTE, ERASURE_NOTE, HandoverMembers, RESET_NOTE, UNKNOWN_STORY_NOTE,
 };
+use storybus_protocol::rights::{EraseStory, ReadMessage, ReadStory, RepairStory, ViewWorkspace};
 
 use crate::form::{Field, Form, Input};
 use crate::reply::{self, Answer, redirect};
@@ -18,17 +19,18 @@ fn confirmation(v: &Visit, verb: &str) -> Form {
 }
 
 pub(crate) async fn download(v: &Visit) -> Answer {
-    let snapshot = v.principal.snapshot(v.tenant(), v.id()).await?;
+    let snapshot = v.workspace(ReadStory).await?.snapshot(v.id()).await?;
     let id = snapshot.head.message_id.to_string();
-    v.principal
-        .audit_download("message", &[v.tenant(), &id], 1)
+    v.workspace(ReadMessage)
+        .await?
+        .audit_download("message", &id, 1)
         .await?;
     reply::download(&id, snapshot.body.to_vec())
 }
 
 pub(crate) async fn reset(v: &Visit) -> Answer {
     let write = async {
-        v.principal.story_reset(v.tenant(), v.id()).await?;
+        v.workspace(RepairStory).await?.story_reset(v.id()).await?;
         redirect(v.about("story").with("done", "reset"))
     };
     confirmation(v, "Reset")
@@ -40,7 +42,10 @@ pub(crate) async fn reset(v: &Visit) -> Answer {
 
 pub(crate) async fn dismiss_refusals(v: &Visit) -> Answer {
     let write = async {
-        v.principal.story_dismiss_refusals(v.tenant(), v.id()).await?;
+        v.workspace(RepairStory)
+            .await?
+            .story_dismiss_refusals(v.id())
+            .await?;
         redirect(v.about("story").with("done", "dismissed"))
     };
     let title = format!("Dismiss the refusals of the story {}?", text::cut(v.id(), 80));
@@ -52,18 +57,20 @@ pub(crate) async fn dismiss_refusals(v: &Visit) -> Answer {
 
 pub(crate) async fn hand_over(v: &Visit) -> Answer {
     let story = v
-        .inspector
-        .story_timeline(v.tenant(), v.id(), None, 1)
+        .views(ViewWorkspace)
+        .await?
+        .story_timeline(v.id(), None, 1)
         .await?
         .story;
     let owner = story.as_ref().and_then(|named| named.story.state.owner());
     let producers = v
-        .principal
-        .producer_list(v.tenant(), None, MAX_PAGE)
+        .workspace(ViewWorkspace)
+        .await?
+        .producer_list(None, MAX_PAGE)
         .await?
         .entries;
     let choices = producers.into_iter().map(|it| (it.id.into(), it.name)).collect();
-    let mut form = confirmation(v, "Hand over").says(match v.principal.tenant_get(v.tenant()).await?.enforce_story_owner {
+    let mut form = confirmation(v, "Hand over").says(match v.workspace(ViewWorkspace).await?.stored().clone().enforce_story_owner {
         true => "Only the owner may publish snapshots of the story.",
         false => "This workspace does not enforce owners, so any producer of snapshots may still change the story.",
     });
@@ -72,14 +79,17 @@ pub(crate) async fn hand_over(v: &Visit) -> Answer {
         producer_id: v.form.get("producer_id").map(str::to_owned),
     };
     let write = async {
-        v.principal.story_hand_over(v.tenant(), v.id(), &members).await?;
+        v.workspace(RepairStory)
+            .await?
+            .story_hand_over(v.id(), &members)
+            .await?;
         redirect(v.about("story").with("done", "saved"))
     };
     form.handle(v, write).await
 }
 
 pub(crate) async fn erase(v: &Visit) -> Answer {
-    let preview = v.principal.erasure_preview(v.tenant(), v.id()).await?;
+    let preview = v.workspace(EraseStory).await?.erasure_preview(v.id()).await?;
     let extent = format!(
         "“{}” has {}{} in the archive.",
         text::cut(preview.headline.as_deref().unwrap_or(v.id()), 200),
@@ -104,7 +114,7 @@ pub(crate) async fn erase(v: &Visit) -> Answer {
         if v.form.get("sure").is_none() {
             return Err(Refusal::request_invalid("/sure", "tick it to erase the story"));
         }
-        let job = v.principal.erasure_start(v.tenant(), v.id()).await?;
+        let job = v.workspace(EraseStory).await?.erasure_start(v.id()).await?;
         redirect(v.to("job").id(job.id))
     };
     form.handle(v, write).await

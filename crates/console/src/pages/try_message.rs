@@ -7,6 +7,7 @@ use storybus_core::domain::refusal::{Refusal, RefusalKind};
 use storybus_core::examples;
 use storybus_core::ops::admin::MAX_PAGE;
 use storybus_core::ops::publish::{PublishRequest, Published};
+use storybus_protocol::rights::{TryMessage, ViewWorkspace};
 use storybus_protocol::rule;
 
 use super::excerpt::{self, Line};
@@ -45,14 +46,20 @@ pub(crate) async fn show(v: &Visit) -> Answer {
     let producers = match v.producer() {
         Some(own) => vec![own.connection.as_ref().clone()],
         None => {
-            v.principal
-                .producer_list(v.tenant(), None, MAX_PAGE)
+            v.workspace(ViewWorkspace)
+                .await?
+                .producer_list(None, MAX_PAGE)
                 .await?
                 .entries
         }
     };
     let producer = match v.query.get("producer").filter(|_| v.may_view()) {
-        Some(id) => Some(v.principal.producer_get(v.tenant(), id).await?),
+        Some(id) => Some(
+            v.principal
+                .producer(v.tenant(), id, ViewWorkspace)
+                .await?
+                .producer(),
+        ),
         None => producers.first().cloned(),
     };
     let publishes = v.is_post && v.query.get("publish").is_some();
@@ -117,7 +124,9 @@ async fn send(
         Some(own) => v.bus.validate(own, &request).await,
         None => {
             v.principal
-                .validate_as(v.tenant(), producer.id.as_str(), &request)
+                .producer(v.tenant(), producer.id.as_str(), TryMessage)
+                .await?
+                .validate_as(&request)
                 .await
         }
     }

@@ -4,6 +4,7 @@ use askama::Template;
 use storybus_core::domain::connection::Workspace;
 use storybus_core::domain::refusal::Refusal;
 use storybus_core::ops::admin::TenantMembers;
+use storybus_protocol::rights::{ManageBus, ManageWorkspace, ViewAccount, ViewWorkspace};
 
 use crate::form::{Field, Form};
 use crate::link::Link;
@@ -19,7 +20,11 @@ struct List<'a> {
 }
 
 pub(crate) async fn list(v: &Visit) -> Answer {
-    let mut found = v.principal.tenant_list(v.cursor(), PAGE).await?;
+    let mut found = v
+        .principal
+        .whole_bus(ViewAccount)?
+        .tenant_list(v.cursor(), PAGE)
+        .await?;
     found
         .entries
         .sort_by_cached_key(|workspace| workspace.name.to_lowercase());
@@ -84,18 +89,22 @@ fn saved(workspace: &Workspace) -> Answer {
 
 pub(crate) async fn create(v: &Visit) -> Answer {
     let (form, members) = form(v, "New workspace", "Create the workspace", None);
-    form.handle(v, async { saved(&v.principal.tenant_create(&members?).await?) })
-        .await
+    form.handle(v, async {
+        saved(&v.principal.whole_bus(ManageBus)?.tenant_create(&members?).await?)
+    })
+    .await
 }
 
 pub(crate) async fn change(v: &Visit) -> Answer {
-    let old = v.principal.tenant_get(v.tenant()).await?;
+    let old = v.workspace(ViewWorkspace).await?.stored().clone();
     let (form, members) = form(v, &format!("Change {}", old.name), "Save", Some(&old));
     form.handle(v, async {
         saved(
             &v.principal
                 .based_on(old.version)
-                .tenant_update(v.tenant(), &members?)
+                .workspace(v.tenant(), ManageWorkspace)
+                .await?
+                .tenant_update(&members?)
                 .await?,
         )
     })
@@ -105,7 +114,13 @@ pub(crate) async fn change(v: &Visit) -> Answer {
 pub(crate) async fn delete(v: &Visit) -> Answer {
     // Never the default workspace: it may be another one by the time of the confirmation.
     let tenant = v.query.text("w");
-    let name = v.principal.tenant_get(tenant).await?.name;
+    let name = v
+        .principal
+        .workspace(tenant, ViewWorkspace)
+        .await?
+        .stored()
+        .clone()
+        .name;
     let form = Form::new(
         v,
         format!("Delete the workspace {name}?"),
@@ -114,7 +129,11 @@ pub(crate) async fn delete(v: &Visit) -> Answer {
     );
     let form = form.dangerous().says("Its stories, snapshots and archived messages are deleted for good: no later workspace can open them. Its producers and consumers must be deleted first.");
     let write = async {
-        v.principal.tenant_delete(tenant).await?;
+        v.principal
+            .workspace(tenant, ManageBus)
+            .await?
+            .tenant_delete()
+            .await?;
         redirect(Link::to("workspaces").with("done", "deleted"))
     };
     form.handle(v, write).await

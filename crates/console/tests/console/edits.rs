@@ -1,6 +1,7 @@
 //! A form writes what it shows, and says what is lost with it.
 
 use serde_json::json;
+use storybus_protocol::rights::{ControlQueue, ViewQueue};
 
 use crate::pushes::pushed_room;
 use crate::world::World;
@@ -66,8 +67,9 @@ fn a_change_that_is_based_on_an_overtaken_version_is_refused() {
     let room = world.room("desk");
     let host = world.api.bus().as_host();
     let seen = host.based_on(
-        run(host.consumer_get(&room.id, &room.consumer.id))
+        run(host.queue(&room.id, &room.consumer.id, ViewQueue))
             .unwrap()
+            .consumer()
             .version,
     );
     let save = |number| {
@@ -75,7 +77,10 @@ fn a_change_that_is_based_on_an_overtaken_version_is_refused() {
             max_receives: Some(Some(number)),
             ..Default::default()
         };
-        run(seen.consumer_update(&room.id, &room.consumer.id, &members)).map(drop)
+        run(run(seen.queue(&room.id, &room.consumer.id, ControlQueue))
+            .unwrap()
+            .consumer_update(&members))
+        .map(drop)
     };
     assert_eq!([save(7), save(8)], [Ok(()), Err(changed_meanwhile())]);
 }

@@ -2,6 +2,7 @@
 
 use serde_json::json;
 use storybus_core::ops::admin::{ConsumerMembers, Fixed};
+use storybus_protocol::rights::ManageBus;
 use storybus_testkit::executor::run;
 
 use crate::log::logged;
@@ -38,11 +39,9 @@ fn a_secret_that_was_given_as_the_id_is_not_logged() {
         id: Some("c-rundown"),
         secret: Some("consumer-secret"),
     };
-    run(world
-        .api
-        .bus()
-        .as_host()
-        .consumer_create_fixed(&room.id, &members, fixed))
+    run(run(world.api.bus().as_host().workspace(&room.id, ManageBus))
+        .unwrap()
+        .consumer_create_fixed(&members, fixed))
     .unwrap();
     world.manage(
         "DELETE",

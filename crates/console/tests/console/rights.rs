@@ -1,6 +1,7 @@
 //! Every route and every page with every kind of client: who gets in, and what they see.
 
 use serde_json::{Value, json};
+use storybus_protocol::rights::{ControlQueue, EraseStory, ReadMessage, ViewWorkspace};
 use storybus_testkit::executor::run;
 
 use crate::access::{ROLES, all_pages};
@@ -217,17 +218,17 @@ fn every_client_gets_exactly_its_routes_pages_and_texts() {
 fn the_core_refuses_what_a_front_forgot_to_check() {
     let world = World::new();
     let room = world.room("own");
-    let message = world.dead_letter(&room, "HEADLINE", "no");
+    world.dead_letter(&room, "HEADLINE", "no");
     let token = world.token(&world.create("operators", json!({"name": "v", "role": "viewer"})));
     let (viewer, _) = run(world.api.bus().as_operator(token["access_token"].as_str())).unwrap();
-    let inspector = storybus_inspect::Inspector::new(viewer.clone());
     for refusal in [
-        run(inspector.message_get(&room.id, &message)).unwrap_err(),
-        run(viewer.erasure_start(&room.id, "own")).unwrap_err(),
-        run(viewer.consumer_purge(&room.id, &room.consumer.id)).unwrap_err(),
+        run(viewer.workspace(&room.id, ReadMessage)).err(),
+        run(viewer.workspace(&room.id, EraseStory)).err(),
+        run(viewer.queue(&room.id, &room.consumer.id, ControlQueue)).err(),
     ] {
-        assert!(refusal.rules().eq(["operator.not_registered"]));
+        assert!(refusal.unwrap().rules().eq(["operator.not_registered"]));
     }
-    let story = run(inspector.story_in_full(&room.id, "own", None)).unwrap();
+    let inspector = storybus_inspect::Inspector::new(run(viewer.workspace(&room.id, ViewWorkspace)).unwrap());
+    let story = run(inspector.story_in_full("own", None)).unwrap();
     assert!(!format!("{story:?}").contains("HEADLINE"));
 }

@@ -189,7 +189,7 @@ impl World {
         ports.rates = Arc::new(MemoryRates::default());
         change(&mut ports);
         let bus = Bus::new(ports, Settings::default()).with_test_endpoints(Arc::new(crate::pushes::Quoting));
-        let first = run(bus.as_host().operator_bootstrap("Ada", Default::default()))
+        let first = run(bus.registry().operator_bootstrap("Ada", Default::default()))
             .unwrap()
             .unwrap();
         let provider = Arc::new(Provider::new(clock.clone()));

@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use storybus_protocol::admin::{DeadLettersDeleted, RedrivePreview, Takedowns};
 use storybus_protocol::id::MessageId;
+use storybus_protocol::rights::{ControlQueue, ReadQueue, ViewQueue};
 
-use super::admin::{Actor, Page, details, not_a_place, refuse_faults, refused_by_registry};
+use super::admin::{Page, details, not_a_place, refuse_faults, refused_by_registry};
 use super::jobs::{DeadLetterSelection as _, RedriveMembers};
 use super::losses::{PREVIEW_MESSAGES, PREVIEW_TIME, count_takedown};
 use super::refused_by_store;
@@ -18,6 +19,7 @@ use crate::domain::dead_letter::{Cause, DeadLetter, DeadLetterFilter, DeadLetter
 use crate::domain::delivery::QueueKey;
 use crate::domain::refusal::Refusal;
 use crate::domain::time::Millis;
+use crate::ops::rights::{Principal, QueueHandle};
 use crate::ports::dead_letters::DeadLetterLimits;
 use crate::ports::{Memo, StoreError};
 
@@ -69,88 +71,11 @@ pub fn groups(letters: &[DeadLetterHead]) -> Vec<Group> {
 }
 
 impl Bus {
-    fn dead_letter_position(&self, text: Option<&str>) -> Result<Option<Position>, Refusal> {
+    pub(super) fn dead_letter_position(&self, text: Option<&str>) -> Result<Option<Position>, Refusal> {
         match text.map(|text| Position(text.to_owned())) {
             Some(position) if !self.ports.dead_letters.is_position(&position) => Err(not_a_place()),
             position => Ok(position),
         }
-    }
-
-    /// As many dead letters after `after` as can be read at once, without their messages.
-    ///
-    /// # Errors
-    ///
-    /// `404 tenant.not_found`, `404 consumer.not_found`; `400 request.invalid` at `/after`.
-    pub(crate) async fn dead_letter_scan(
-        &self,
-        tenant: &str,
-        consumer: &str,
-        after: Option<&str>,
-    ) -> Result<Page<DeadLetterHead>, Refusal> {
-        let queue = self.queue_key(tenant, consumer).await?;
-        let mut after = self.dead_letter_position(after)?;
-        let (mut entries, mut scan) = (Vec::new(), Scan::begin(&*self.ports.clock));
-        loop {
-            let listed = self.ports.dead_letters.heads(&queue, after.as_ref(), CHUNK).await;
-            let (heads, more) = listed.map_err(|e| refused_by_store("dead_letter_scan", &e))?;
-            let continues = scan.continues_after(heads.len());
-            after = heads.last().filter(|_| more).map(|head| head.position.clone());
-            entries.extend(heads);
-            if after.is_none() || !continues {
-                return Ok(Page {
-                    entries,
-                    next: after.map(|position| position.0),
-                });
-            }
-        }
-    }
-
-    /// Counts what a redrive would find, and the outdated snapshots and the kills among it. Writes nothing.
-    ///
-    /// # Errors
-    ///
-    /// `400 request.invalid`, `404 tenant.not_found`, `404 consumer.not_found`.
-    pub(crate) async fn redrive_preview(
-        &self,
-        tenant: &str,
-        consumer: &str,
-        members: &RedriveMembers,
-    ) -> Result<RedrivePreview, Refusal> {
-        let selected = selection(members, |_| ())?;
-        let queue = self.queue_key(tenant, consumer).await?;
-        let deadline = self.ports.clock.now().plus(PREVIEW_TIME);
-        let (mut preview, mut after, mut counted) = (RedrivePreview::default(), None, 0);
-        let mut takedowns = Takedowns::default();
-        while !preview.complete && counted < PREVIEW_MESSAGES && self.ports.clock.now() < deadline {
-            let listed = self
-                .ports
-                .dead_letters
-                .list(&queue, None, after.as_ref(), PART)
-                .await;
-            let (mut letters, more) = listed.map_err(|e| refused_by_store("redrive_preview", &e))?;
-            counted += letters.len();
-            after = letters.last().map(|letter| letter.position.clone());
-            letters.retain(|letter| selected(&letter.head()));
-            if members.only_outdated == Some(true) {
-                let replaced = self.replaced_for_consumer(&queue, letters).await;
-                letters = replaced.map_err(|e| refused_by_store("redrive_preview", &e))?;
-            }
-            let outdated = self.dead_letters_outdated(&queue.workspace, &letters).await?;
-            for (letter, is_outdated) in letters.iter().zip(outdated) {
-                // The copy of a job does not tell when its message was published.
-                let published_at = letter.redelivery.is_none().then_some(letter.enqueued_at);
-                count_takedown(&mut takedowns, &letter.attributes, &letter.body, published_at);
-                preview.count += 1;
-                preview.outdated += u64::from(is_outdated);
-                if is_outdated && preview.outdated_message_ids.len() < PREVIEW_IDS {
-                    preview.outdated_message_ids.push(letter.message_id);
-                }
-            }
-            preview.complete = !more;
-        }
-        takedowns.complete = preview.complete;
-        preview.takedowns = Some(takedowns);
-        Ok(preview)
     }
 
     /// The dead letters of one message.
@@ -169,125 +94,6 @@ impl Bus {
             .list(queue, Some(message), None, PART)
             .await;
         Ok(listed.map_err(|e| refused_by_store("dead_letters_of", &e))?.0)
-    }
-
-    /// The selected dead letters after `after` with their messages, up to 4 MB of them.
-    ///
-    /// # Errors
-    ///
-    /// `400 request.invalid`, `404 tenant.not_found`, `404 consumer.not_found`.
-    pub(crate) async fn dead_letter_export(
-        &self,
-        tenant: &str,
-        consumer: &str,
-        members: &RedriveMembers,
-        after: Option<&str>,
-    ) -> Result<Page<DeadLetter>, Refusal> {
-        let selected = selection(members, |_| ())?;
-        let queue = self.queue_key(tenant, consumer).await?;
-        let mut after = self.dead_letter_position(after)?;
-        let deadline = self.ports.clock.now().plus(WORKING_TIME);
-        let (mut entries, mut bytes) = (Vec::new(), 0);
-        'full: while self.ports.clock.now() < deadline {
-            let listed = self
-                .ports
-                .dead_letters
-                .list(&queue, None, after.as_ref(), PART)
-                .await;
-            let (letters, more) = listed.map_err(|e| refused_by_store("dead_letter_export", &e))?;
-            for letter in letters {
-                let head = letter.head();
-                if selected(&head) {
-                    bytes += letter.body.len();
-                    if bytes > EXPORT_BYTES {
-                        break 'full;
-                    }
-                    entries.push(letter);
-                }
-                after = Some(head.position);
-            }
-            if !more {
-                return Ok(Page { entries, next: None });
-            }
-        }
-        Ok(Page {
-            entries,
-            next: after.map(|position| position.0),
-        })
-    }
-
-    /// Deletes the selected dead letters after `after`, except those that a redrive is moving. Their
-    /// messages stay in the archive.
-    ///
-    /// # Errors
-    ///
-    /// `400 request.invalid`, `404 tenant.not_found`, `404 consumer.not_found`.
-    pub(crate) async fn dead_letter_delete(
-        &self,
-        actor: &Actor,
-        tenant: &str,
-        consumer: &str,
-        members: &RedriveMembers,
-        after: Option<&str>,
-    ) -> Result<DeadLettersDeleted, Refusal> {
-        if members.skip_outdated.is_some() {
-            return Err(Refusal::request_invalid(
-                "/skip_outdated",
-                "is not a member of this request",
-            ));
-        }
-        // A deletion cannot be undone, so it spares the letters that have a reason.
-        let selected = selection(members, |filter| filter.includes_handler_failures = false)?;
-        let queue = self.queue_key(tenant, consumer).await?;
-        let mut after = self.dead_letter_position(after)?;
-        let subject = vec![queue.workspace.to_string(), queue.consumer.to_string()];
-        let mut audit = Some(self.audit_entry(actor, "dead_letters.delete", subject, details(members)));
-        let (began, letters, mut count) = (self.ports.clock.now(), &self.ports.dead_letters, 0);
-        // Earlier parts stay deleted, so a failure must not say that nothing was written.
-        let failed = |error: StoreError| {
-            refused_by_registry(
-                "dead_letter_delete",
-                &StoreError::Unknown {
-                    reason: error.to_string(),
-                },
-            )
-        };
-        loop {
-            let is_wanted = |head: &DeadLetterHead| head.dead_at <= began && selected(head);
-            let part = match members.only_outdated {
-                Some(true) => self.next_replaced_letters(&queue, &mut after, is_wanted).await,
-                _ => self.next_letters(&queue, &mut after, is_wanted).await,
-            };
-            let heads = part.map_err(failed)?;
-            if !heads.is_empty() {
-                // The memos come first: a trace that says "unknown" too often is still true.
-                let of_any = Memo::any_deleted_dead_letter(&queue.consumer);
-                let expires_at = of_any.expires_at(began);
-                let marks = heads
-                    .iter()
-                    .map(|head| Memo::deleted_dead_letter(&queue.consumer, head.message_id));
-                let mut keys = Memo::keys(&Vec::from_iter(marks.chain([of_any])));
-                keys.sort_unstable();
-                keys.dedup();
-                self.ports
-                    .memos
-                    .put(&keys, "", expires_at)
-                    .await
-                    .map_err(failed)?;
-                let positions: Vec<_> = heads.into_iter().map(|head| head.position).collect();
-                count += letters
-                    .delete(&queue, &positions, audit.take().as_ref())
-                    .await
-                    .map_err(failed)?
-                    .len();
-            }
-            if after.is_none() || began.until(self.ports.clock.now()) >= WORKING_TIME {
-                return Ok(DeadLettersDeleted {
-                    deleted: count as u64,
-                    next: after.map(|position| position.0),
-                });
-            }
-        }
     }
 
     /// The wanted letters of the part after `after`. It moves `after` on, to `None` at the end.
@@ -326,6 +132,17 @@ impl Bus {
     }
 }
 
+/// Refuses the member that only a redrive has.
+pub fn check_deletion(members: &RedriveMembers) -> Result<(), Refusal> {
+    match members.skip_outdated {
+        Some(_) => Err(Refusal::request_invalid(
+            "/skip_outdated",
+            "is not a member of this request",
+        )),
+        None => Ok(()),
+    }
+}
+
 fn selection(
     members: &RedriveMembers,
     narrow: fn(&mut DeadLetterFilter),
@@ -337,4 +154,186 @@ fn selection(
     Ok(move |head: &DeadLetterHead| {
         filter.matches(head) && chosen.as_ref().is_none_or(|ids| ids.contains(&head.message_id))
     })
+}
+
+impl QueueHandle<ViewQueue> {
+    /// As many dead letters after `after` as can be read at once, without their messages.
+    ///
+    /// # Errors
+    ///
+    /// `400 request.invalid` at `/after`.
+    pub async fn dead_letter_scan(&self, after: Option<&str>) -> Result<Page<DeadLetterHead>, Refusal> {
+        let Principal { bus, .. } = &self.caller;
+        let queue = &self.key;
+        let mut after = bus.dead_letter_position(after)?;
+        let (mut entries, mut scan) = (Vec::new(), Scan::begin(&*bus.ports.clock));
+        loop {
+            let listed = bus.ports.dead_letters.heads(queue, after.as_ref(), CHUNK).await;
+            let (heads, more) = listed.map_err(|e| refused_by_store("dead_letter_scan", &e))?;
+            let continues = scan.continues_after(heads.len());
+            after = heads.last().filter(|_| more).map(|head| head.position.clone());
+            entries.extend(heads);
+            if after.is_none() || !continues {
+                return Ok(Page {
+                    entries,
+                    next: after.map(|position| position.0),
+                });
+            }
+        }
+    }
+
+    /// Counts what a redrive would find, and the outdated snapshots and the kills among it. Writes nothing.
+    ///
+    /// # Errors
+    ///
+    /// `400 request.invalid`.
+    pub async fn redrive_preview(&self, members: &RedriveMembers) -> Result<RedrivePreview, Refusal> {
+        let Principal { bus, .. } = &self.caller;
+        let selected = selection(members, |_| ())?;
+        let queue = &self.key;
+        let deadline = bus.ports.clock.now().plus(PREVIEW_TIME);
+        let (mut preview, mut after, mut counted) = (RedrivePreview::default(), None, 0);
+        let mut takedowns = Takedowns::default();
+        while !preview.complete && counted < PREVIEW_MESSAGES && bus.ports.clock.now() < deadline {
+            let listed = bus
+                .ports
+                .dead_letters
+                .list(queue, None, after.as_ref(), PART)
+                .await;
+            let (mut letters, more) = listed.map_err(|e| refused_by_store("redrive_preview", &e))?;
+            counted += letters.len();
+            after = letters.last().map(|letter| letter.position.clone());
+            letters.retain(|letter| selected(&letter.head()));
+            if members.only_outdated == Some(true) {
+                let replaced = bus.replaced_for_consumer(queue, letters).await;
+                letters = replaced.map_err(|e| refused_by_store("redrive_preview", &e))?;
+            }
+            let outdated = bus.dead_letters_outdated(&queue.workspace, &letters).await?;
+            for (letter, is_outdated) in letters.iter().zip(outdated) {
+                // The copy of a job does not tell when its message was published.
+                let published_at = letter.redelivery.is_none().then_some(letter.enqueued_at);
+                count_takedown(&mut takedowns, &letter.attributes, &letter.body, published_at);
+                preview.count += 1;
+                preview.outdated += u64::from(is_outdated);
+                if is_outdated && preview.outdated_message_ids.len() < PREVIEW_IDS {
+                    preview.outdated_message_ids.push(letter.message_id);
+                }
+            }
+            preview.complete = !more;
+        }
+        takedowns.complete = preview.complete;
+        preview.takedowns = Some(takedowns);
+        Ok(preview)
+    }
+}
+
+impl QueueHandle<ReadQueue> {
+    /// The selected dead letters after `after` with their messages, up to 4 MB of them.
+    ///
+    /// # Errors
+    ///
+    /// `400 request.invalid`.
+    pub async fn dead_letter_export(
+        &self,
+        members: &RedriveMembers,
+        after: Option<&str>,
+    ) -> Result<Page<DeadLetter>, Refusal> {
+        let Principal { bus, .. } = &self.caller;
+        let selected = selection(members, |_| ())?;
+        let queue = &self.key;
+        let mut after = bus.dead_letter_position(after)?;
+        let deadline = bus.ports.clock.now().plus(WORKING_TIME);
+        let (mut entries, mut bytes) = (Vec::new(), 0);
+        'full: while bus.ports.clock.now() < deadline {
+            let listed = bus
+                .ports
+                .dead_letters
+                .list(queue, None, after.as_ref(), PART)
+                .await;
+            let (letters, more) = listed.map_err(|e| refused_by_store("dead_letter_export", &e))?;
+            for letter in letters {
+                let head = letter.head();
+                if selected(&head) {
+                    bytes += letter.body.len();
+                    if bytes > EXPORT_BYTES {
+                        break 'full;
+                    }
+                    entries.push(letter);
+                }
+                after = Some(head.position);
+            }
+            if !more {
+                return Ok(Page { entries, next: None });
+            }
+        }
+        Ok(Page {
+            entries,
+            next: after.map(|position| position.0),
+        })
+    }
+}
+
+impl QueueHandle<ControlQueue> {
+    /// Deletes the selected dead letters after `after`, except those that a redrive is moving. Their
+    /// messages stay in the archive.
+    ///
+    /// # Errors
+    ///
+    /// `400 request.invalid`.
+    pub async fn dead_letter_delete(
+        &self,
+        members: &RedriveMembers,
+        after: Option<&str>,
+    ) -> Result<DeadLettersDeleted, Refusal> {
+        let Principal { bus, actor, .. } = &self.caller;
+        check_deletion(members)?;
+        // A deletion cannot be undone, so it spares the letters that have a reason.
+        let selected = selection(members, |filter| filter.includes_handler_failures = false)?;
+        let queue = &self.key;
+        let mut after = bus.dead_letter_position(after)?;
+        let subject = vec![queue.workspace.to_string(), queue.consumer.to_string()];
+        let mut audit = Some(bus.audit_entry(actor, "dead_letters.delete", subject, details(members)));
+        let (began, letters, mut count) = (bus.ports.clock.now(), &bus.ports.dead_letters, 0);
+        // Earlier parts stay deleted, so a failure must not say that nothing was written.
+        let failed = |error: StoreError| {
+            refused_by_registry(
+                "dead_letter_delete",
+                &StoreError::Unknown {
+                    reason: error.to_string(),
+                },
+            )
+        };
+        loop {
+            let is_wanted = |head: &DeadLetterHead| head.dead_at <= began && selected(head);
+            let part = match members.only_outdated {
+                Some(true) => bus.next_replaced_letters(queue, &mut after, is_wanted).await,
+                _ => bus.next_letters(queue, &mut after, is_wanted).await,
+            };
+            let heads = part.map_err(failed)?;
+            if !heads.is_empty() {
+                // The memos come first: a trace that says "unknown" too often is still true.
+                let of_any = Memo::any_deleted_dead_letter(&queue.consumer);
+                let expires_at = of_any.expires_at(began);
+                let marks = heads
+                    .iter()
+                    .map(|head| Memo::deleted_dead_letter(&queue.consumer, head.message_id));
+                let mut keys = Memo::keys(&Vec::from_iter(marks.chain([of_any])));
+                keys.sort_unstable();
+                keys.dedup();
+                bus.ports.memos.put(&keys, "", expires_at).await.map_err(failed)?;
+                let positions: Vec<_> = heads.into_iter().map(|head| head.position).collect();
+                count += letters
+                    .delete(queue, &positions, audit.take().as_ref())
+                    .await
+                    .map_err(failed)?
+                    .len();
+            }
+            if after.is_none() || began.until(bus.ports.clock.now()) >= WORKING_TIME {
+                return Ok(DeadLettersDeleted {
+                    deleted: count as u64,
+                    next: after.map(|position| position.0),
+                });
+            }
+        }
+    }
 }

@@ -2,7 +2,8 @@
 
 use serde_json::json;
 use storybus_protocol::admin::DeadLetterOrder;
-use storybus_protocol::id::MessageId;
+use storybus_protocol::id::{MessageId, Parsed};
+use storybus_protocol::rights::Redeliver;
 use storybus_protocol::rule;
 
 use super::admin::Actor;
@@ -15,6 +16,7 @@ use crate::domain::delivery::QueueKey;
 use crate::domain::envelope::read_takedown;
 use crate::domain::record::RecordKey;
 use crate::domain::refusal::{Refusal, RefusalKind};
+use crate::ops::rights::{Principal, QueueHandle};
 use crate::ports::queue_control::DeadLettering;
 
 fn not_found(why: &str) -> Refusal {
@@ -40,56 +42,6 @@ fn not_received(first: Option<MessageId>) -> Refusal {
 }
 
 impl Bus {
-    /// Makes a message that a consumer has received and not settled a dead letter. Repeated, it changes
-    /// nothing.
-    ///
-    /// # Errors
-    ///
-    /// `404`, with `message.not_found` unless the message is in the queue and was received;
-    /// `400 request.invalid` for a consumer that reads SQS itself; `403 consumer.self_service_disabled`.
-    pub(crate) async fn message_dead_letter(
-        &self,
-        actor: &Actor,
-        tenant: &str,
-        id: &str,
-        message: &str,
-    ) -> Result<DeadLetterOrder, Refusal> {
-        let consumer = self.consumer_get(tenant, id).await?;
-        check_self_service(actor, &consumer)?;
-        let queue = QueueKey {
-            workspace: consumer.workspace.clone().ok_or_else(Refusal::internal)?,
-            consumer: consumer.id.clone(),
-        };
-        let message_id: MessageId = message.parse().map_err(|_| not_in_queue())?;
-        let made = match consumer.push() {
-            Some(_) => {
-                let placed = self.push_order(actor, tenant, id, message, Order::DeadLetter);
-                placed.await.map(|()| false)
-            }
-            None => {
-                self.dead_letter_pulled(actor, &consumer, &queue, message_id)
-                    .await
-            }
-        };
-        let done = match made {
-            Err(refusal)
-                if refusal.kind == RefusalKind::NotFound
-                    && !self.dead_letters_of(&queue, message_id).await?.is_empty() =>
-            {
-                true
-            }
-            made => made?,
-        };
-        // The order stands, so a failure of this read must not refuse it.
-        let message = self
-            .message_find(&queue.workspace, message_id)
-            .await
-            .ok()
-            .flatten();
-        let takedown = message.and_then(|it| read_takedown(&it.head.attributes, &it.body));
-        Ok(DeadLetterOrder { done, takedown })
-    }
-
     /// Returns whether it is a dead letter now.
     async fn dead_letter_pulled(
         &self,
@@ -208,5 +160,46 @@ impl Bus {
         };
         let first = self.ports.queue_control.first_of_group(queue, group).await;
         first.map_err(|e| refused_by_store("message_dead_letter", &e))
+    }
+}
+
+impl QueueHandle<Redeliver> {
+    /// Makes a message that a consumer has received and not settled a dead letter. Repeated, it changes
+    /// nothing.
+    ///
+    /// # Errors
+    ///
+    /// `404`, with `message.not_found` unless the message is in the queue and was received;
+    /// `400 request.invalid` for a consumer that reads SQS itself; `403 consumer.self_service_disabled`.
+    pub async fn message_dead_letter(&self, message: Parsed<MessageId>) -> Result<DeadLetterOrder, Refusal> {
+        let Principal { bus, actor, .. } = &self.caller;
+        let (consumer, queue) = (&self.consumer, &self.key);
+        check_self_service(actor, consumer)?;
+
+        let message_id = message.map_err(|_| not_in_queue())?;
+        let made = match consumer.push() {
+            Some(_) => {
+                let placed = self.push_order(message, Order::DeadLetter);
+                placed.await.map(|()| false)
+            }
+            None => bus.dead_letter_pulled(actor, consumer, queue, message_id).await,
+        };
+        let done = match made {
+            Err(refusal)
+                if refusal.kind == RefusalKind::NotFound
+                    && !bus.dead_letters_of(queue, message_id).await?.is_empty() =>
+            {
+                true
+            }
+            made => made?,
+        };
+        // The order stands, so a failure of this read must not refuse it.
+        let message = bus
+            .message_find(&queue.workspace, message_id)
+            .await
+            .ok()
+            .flatten();
+        let takedown = message.and_then(|it| read_takedown(&it.head.attributes, &it.body));
+        Ok(DeadLetterOrder { done, takedown })
     }
 }

@@ -6,13 +6,15 @@
 
 use std::time::Duration;
 
+use storybus_protocol::rights::ManageBus;
 use storybus_protocol::rule;
 
-use super::admin::{Actor, MAX_ATTEMPTS, MAX_PAGE, overtaken, refused_by_registry};
+use super::admin::{MAX_ATTEMPTS, MAX_PAGE, overtaken, refused_by_registry};
 use super::refused_by_store;
 use crate::bus::Bus;
 use crate::domain::connection::{Role, Workspace};
 use crate::domain::refusal::{Refusal, RefusalKind};
+use crate::ops::rights::{BusHandle, Principal};
 use crate::ports::workspaces::RegistryError;
 
 /// The `Retry-After` of a held bus, in seconds.
@@ -58,41 +60,6 @@ impl Bus {
         }
     }
 
-    /// Ends the hold in every workspace. Without one it changes nothing.
-    ///
-    /// # Errors
-    ///
-    /// `503 bus.held` while a filter that has changed since the restore may not apply yet.
-    pub(crate) async fn restore_resume(&self, actor: &Actor) -> Result<(), Refusal> {
-        // A workspace may be created or changed meanwhile.
-        for _ in 0..MAX_ATTEMPTS {
-            let held = self.held_workspaces().await?;
-            if held.is_empty() {
-                return Ok(());
-            }
-            for workspace in &held {
-                self.require_settled_filters(workspace).await?;
-            }
-            for mut workspace in held {
-                workspace
-                    .restore_records
-                    .iter_mut()
-                    .for_each(|it| it.is_held = false);
-                workspace.version += 1;
-                let subject = vec![workspace.id.to_string()];
-                let entry = self.audit_entry(actor, "restore.resume", subject, serde_json::json!({}));
-                match self.ports.workspaces.update(&workspace, &entry).await {
-                    Ok(()) | Err(RegistryError::Changed | RegistryError::NotFound) => {}
-                    Err(RegistryError::Store(error)) => {
-                        return Err(refused_by_registry("restore_resume", &error));
-                    }
-                    Err(_) => return Err(Refusal::internal()),
-                }
-            }
-        }
-        Err(overtaken())
-    }
-
     /// Relays resend within seconds, so the former filter would decide who gets their messages. The bus makes up for
     /// the topic's delay, except for a role that reads its queue itself.
     async fn require_settled_filters(&self, workspace: &Workspace) -> Result<(), Refusal> {
@@ -121,5 +88,43 @@ impl Bus {
             at.to_rfc3339()
         );
         Err(Refusal::policy(RefusalKind::Unavailable, rule::BUS_HELD, why).after(now.retry_after(at)))
+    }
+}
+
+impl BusHandle<ManageBus> {
+    /// Ends the hold in every workspace. Without one it changes nothing.
+    ///
+    /// # Errors
+    ///
+    /// `503 bus.held` while a filter that has changed since the restore may not apply yet.
+    pub async fn restore_resume(&self) -> Result<(), Refusal> {
+        let Principal { bus, actor, .. } = &self.caller;
+        // A workspace may be created or changed meanwhile.
+        for _ in 0..MAX_ATTEMPTS {
+            let held = bus.held_workspaces().await?;
+            if held.is_empty() {
+                return Ok(());
+            }
+            for workspace in &held {
+                bus.require_settled_filters(workspace).await?;
+            }
+            for mut workspace in held {
+                workspace
+                    .restore_records
+                    .iter_mut()
+                    .for_each(|it| it.is_held = false);
+                workspace.version += 1;
+                let subject = vec![workspace.id.to_string()];
+                let entry = bus.audit_entry(actor, "restore.resume", subject, serde_json::json!({}));
+                match bus.ports.workspaces.update(&workspace, &entry).await {
+                    Ok(()) | Err(RegistryError::Changed | RegistryError::NotFound) => {}
+                    Err(RegistryError::Store(error)) => {
+                        return Err(refused_by_registry("restore_resume", &error));
+                    }
+                    Err(_) => return Err(Refusal::internal()),
+                }
+            }
+        }
+        Err(overtaken())
     }
 }

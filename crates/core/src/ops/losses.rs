@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use storybus_protocol::admin::{PurgePreview, Takedowns};
+use storybus_protocol::rights::ViewQueue;
 
 use super::refused_by_store;
 use super::scan::Scan;
@@ -12,6 +13,7 @@ use crate::domain::envelope::read_takedown;
 use crate::domain::message::{About, Attributes};
 use crate::domain::refusal::Refusal;
 use crate::domain::time::Millis;
+use crate::ops::rights::{Principal, QueueHandle};
 
 /// A preview reads so many messages, for so long.
 pub(super) const PREVIEW_MESSAGES: usize = 10_000;
@@ -44,23 +46,6 @@ pub(super) fn count_takedown(
 }
 
 impl Bus {
-    /// What a purge would delete. Writes nothing.
-    pub(crate) async fn purge_preview(&self, tenant: &str, consumer: &str) -> Result<PurgePreview, Refusal> {
-        let queue = self.queue_key(tenant, consumer).await?;
-        let counts = self.ports.queues.live_counts(&queue).await;
-        let counts = counts.map_err(|e| refused_by_store("purge_preview", &e))?;
-        let takedowns = self.queued_takedowns(&queue).await;
-        let oldest = counts.oldest_at.map(|at| at.minus(REPLAY_MARGIN));
-        let mut jobs = self.jobs_running(&queue.workspace).await?;
-        jobs.retain(|job| job.consumer.as_ref() == Some(&queue.consumer));
-        Ok(PurgePreview {
-            messages: counts.visible + counts.in_flight,
-            replay_from: oldest.into_iter().chain(takedowns.published_after).min(),
-            takedowns,
-            unfinished_jobs: jobs.into_iter().map(|job| job.id).collect(),
-        })
-    }
-
     /// A purge is also the way to remove a damaged message, so a failed read only makes the count incomplete.
     async fn queued_takedowns(&self, queue: &QueueKey) -> Takedowns {
         let mut scan = Scan::within(&*self.ports.clock, PREVIEW_MESSAGES, PREVIEW_TIME);
@@ -86,5 +71,24 @@ impl Bus {
                 return found;
             }
         }
+    }
+}
+
+impl QueueHandle<ViewQueue> {
+    /// What a purge would delete. Writes nothing.
+    pub async fn purge_preview(&self) -> Result<PurgePreview, Refusal> {
+        let Principal { bus, .. } = &self.caller;
+        let queue = &self.key;
+        let counts = bus.ports.queues.live_counts(queue).await;
+        let counts = counts.map_err(|e| refused_by_store("purge_preview", &e))?;
+        let takedowns = bus.queued_takedowns(queue).await;
+        let oldest = counts.oldest_at.map(|at| at.minus(REPLAY_MARGIN));
+        let jobs = self.consumer_jobs_running().await?;
+        Ok(PurgePreview {
+            messages: counts.visible + counts.in_flight,
+            replay_from: oldest.into_iter().chain(takedowns.published_after).min(),
+            takedowns,
+            unfinished_jobs: jobs.into_iter().map(|job| job.id).collect(),
+        })
     }
 }

@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 use storybus_protocol::restore::{
     NewestRestore, OpenRestore, RESEND_REACH, ResendState, RestoreCheck, RestoreStatus, UnfinishedResend,
 };
+use storybus_protocol::rights::ViewWorkspace;
 use storybus_protocol::rule;
 
 use super::admin::MAX_PAGE;
@@ -13,6 +14,7 @@ use crate::domain::connection::Workspace;
 use crate::domain::refusal::{Refusal, RefusalKind};
 use crate::domain::restore::RestoreRecord;
 use crate::domain::time::Millis;
+use crate::ops::rights::{Principal, WorkspaceHandle};
 use crate::ports::Memo;
 
 /// A producer's last report about its resend, which is stored as a memo.
@@ -105,20 +107,19 @@ impl Bus {
             lost.map(|period| period.as_secs()),
         ))
     }
+}
 
+impl WorkspaceHandle<ViewWorkspace> {
     /// The work that remains in a workspace after a restore, without its refused stories.
-    ///
-    /// # Errors
-    ///
-    /// `404 tenant.not_found`.
-    pub(crate) async fn restore_progress(&self, tenant: &str) -> Result<RestoreStatus, Refusal> {
-        let workspace = self.tenant_get(tenant).await?;
+    pub async fn restore_progress(&self) -> Result<RestoreStatus, Refusal> {
+        let Principal { bus, .. } = &self.caller;
+        let workspace = &self.workspace;
         let mut status = RestoreStatus::default();
         if let Some(restore) = workspace.open_restore() {
             let mut open = OpenRestore::new(restore.restored_at, restore.backed_up_at);
             open.held = workspace.is_held();
-            open.producers = self.unfinished_resends(tenant, &restore).await?;
-            let reordered = self.reordered_stories(&workspace).await;
+            open.producers = self.unfinished_resends(&restore).await?;
+            let reordered = bus.reordered_stories(workspace).await;
             let reordered = reordered.map_err(|error| refused_by_store("restore_status", &error))?;
             open.reordered_stories = Vec::from_iter(reordered.names);
             open.has_unchecked_events = !reordered.is_complete;
@@ -128,21 +129,18 @@ impl Bus {
     }
 
     /// A producer that was created after the restore is among them: it may replace one that the restore has lost.
-    async fn unfinished_resends(
-        &self,
-        tenant: &str,
-        restore: &RestoreRecord,
-    ) -> Result<Vec<UnfinishedResend>, Refusal> {
+    async fn unfinished_resends(&self, restore: &RestoreRecord) -> Result<Vec<UnfinishedResend>, Refusal> {
+        let Principal { bus, .. } = &self.caller;
         let mut unfinished = Vec::new();
         let mut after = None;
         loop {
-            let page = self.producer_list(tenant, after.as_deref(), MAX_PAGE).await?;
+            let page = self.producer_list(after.as_deref(), MAX_PAGE).await?;
             let memos = Vec::from_iter(
                 page.entries
                     .iter()
                     .map(|it| Memo::resend_report(&it.id, restore.id())),
             );
-            let reports = Memo::get_all(&memos, &*self.ports.memos).await;
+            let reports = Memo::get_all(&memos, &*bus.ports.memos).await;
             let reports = reports.map_err(|error| refused_by_store("resend_reports", &error))?;
             for (producer, report) in page.entries.into_iter().zip(reports) {
                 let state = report.map_or(Some(ResendState::NoReport), |report| report.state(restore));

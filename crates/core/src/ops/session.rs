@@ -11,6 +11,7 @@ use async_trait::async_trait;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use storybus_protocol::id::ConnectionId;
+use storybus_protocol::rights::{ManageBus, ViewAccount};
 use storybus_protocol::rule;
 
 use super::admin::{Actor, refused_by_registry};
@@ -21,6 +22,7 @@ use crate::domain::connection::{Connection, Credential, Role};
 use crate::domain::grants::Grants;
 use crate::domain::refusal::{Refusal, RefusalKind};
 use crate::domain::time::Millis;
+use crate::ops::rights::{BusHandle, Principal};
 use crate::ports::{Memo, StoreError};
 
 /// How long a session lasts: one shift.
@@ -394,20 +396,33 @@ impl Bus {
             tracing::error!(%error, "cannot end a browser's former session, so a copy of its cookie works until it expires");
         }
     }
+}
 
+impl BusHandle<ManageBus> {
     /// Ends every session, and voids every ticket. Access tokens stay valid.
     ///
     /// # Errors
     ///
     /// `503 bus.unavailable`.
-    pub(crate) async fn sessions_end_all(&self, actor: &Actor) -> Result<(), Refusal> {
-        let entry = self.audit_entry(actor, "session.delete_all", Vec::new(), json!({}));
+    pub async fn sessions_end_all(&self) -> Result<(), Refusal> {
+        let Principal { bus, actor, .. } = &self.caller;
+        let entry = bus.audit_entry(actor, "session.delete_all", Vec::new(), json!({}));
         let memo = Memo::everyone_signed_out();
-        let ended = memo.put(&*self.ports.memos, &entry.at, entry.at).await;
+        let ended = memo.put(&*bus.ports.memos, &entry.at, entry.at).await;
         ended.map_err(|e| refused_by_registry("sessions_end_all", &e))?;
-        if let Err(error) = self.ports.audit.append(&entry).await {
+        if let Err(error) = bus.ports.audit.append(&entry).await {
             tracing::error!(%error, actor = entry.actor, "signing everyone out is missing from the audit");
         }
         Ok(())
+    }
+}
+
+impl BusHandle<ViewAccount> {
+    /// Makes a ticket that signs the operator of this token in to the console once.
+    pub async fn ticket_create(&self, bearer: Option<&str>) -> Result<String, Refusal> {
+        let bus = &self.caller.bus;
+        let credential = bus.operator_credential(bearer).await?;
+        bus.ticket_create(&self.account().await?, credential, TICKET_LIFETIME)
+            .await
     }
 }

@@ -4,11 +4,12 @@ use std::collections::{BTreeSet, HashMap};
 
 use serde_json::json;
 use storybus_protocol::admin::HandoverMembers;
-use storybus_protocol::id::{ConnectionId, MessageId, WorkspaceId};
+use storybus_protocol::id::{ConnectionId, ConnectionKind, MessageId, WorkspaceId};
+use storybus_protocol::rights::{EraseStory, ReadStory, RepairStory};
 use storybus_protocol::rule;
 use storybus_som::story::StoryState;
 
-use super::admin::{Actor, MAX_ATTEMPTS, limits, overtaken, refused_by_registry};
+use super::admin::{MAX_ATTEMPTS, limits, overtaken, refused_by_registry};
 use super::{Caller, refused_by_store};
 use crate::bus::Bus;
 use crate::domain::archived::{Archived, Head};
@@ -19,6 +20,7 @@ use crate::domain::kill_notice::is_kill_notice;
 use crate::domain::record::{Story, StoryKey, story_digest};
 use crate::domain::refusal::{Refusal, RefusalKind};
 use crate::domain::time::Millis;
+use crate::ops::rights::{Principal, WorkspaceHandle};
 use crate::ports::StoreError;
 use crate::ports::audit::AuditEntry;
 use crate::ports::ledger::Written;
@@ -51,6 +53,12 @@ pub(crate) fn erased() -> Refusal {
         rule::STORY_ERASED,
         "an admin has erased this story; the bus takes no message with its story_id until an admin resets it",
     )
+}
+
+/// The producer that a handover names.
+pub fn new_owner(members: &HandoverMembers) -> Result<&str, Refusal> {
+    let missing = || Refusal::of(RefusalKind::Invalid, vec![limits::missing("/producer_id")]);
+    members.producer_id.as_deref().ok_or_else(missing)
 }
 
 /// The key of a story in the stores.
@@ -169,94 +177,6 @@ impl Bus {
         found.map_err(|e| refused_by_store("stories.get", &e))
     }
 
-    /// Makes the bus take the story's next snapshot as a first one. The present snapshot and the owner
-    /// stay. The reset of an erased story frees its id, unless `if_erased` refuses that. The refusals of
-    /// other producers than the owner no longer mark the story.
-    ///
-    /// # Errors
-    ///
-    /// `404 tenant.not_found`, `404 story.not_found`; for an erased story `403 operator.not_registered`,
-    /// or `409 story.erased` until the erasure is done.
-    pub(crate) async fn story_reset(
-        &self,
-        actor: &Actor,
-        if_erased: Result<(), Refusal>,
-        tenant: &str,
-        story_id: &str,
-    ) -> Result<(), Refusal> {
-        let key = story_key(&self.tenant_get(tenant).await?, story_id);
-        let running = self.jobs_running(&key.workspace).await?;
-        if (running.iter()).any(|job| matches!(&job.work, Work::Erasure(of) if of.story_id == story_id)) {
-            return Err(Refusal::policy(
-                RefusalKind::Conflict,
-                rule::STORY_ERASED,
-                "this story is being erased; reset it when that job is done",
-            ));
-        }
-        let details = json!({"story_id": story_id});
-        let entry = self.audit_entry(actor, "story.reset", vec![tenant.to_owned()], details);
-        self.story_change(&key, entry, |state, entry| {
-            if state.is_erased() {
-                return if_erased.clone().map(|()| state.reset());
-            }
-            entry.previous = Some(json!({"sequence_number": state.sequence_number()}));
-            Ok(state.reset())
-        })
-        .await?;
-        let dismissed = self.end_refusals_of_strangers(&key).await;
-        dismissed.map_err(|e| refused_by_store("story_reset", &e))
-    }
-
-    /// Ends the marks and alerts for the story's refusals until now. The story itself does not change.
-    ///
-    /// # Errors
-    ///
-    /// `404 tenant.not_found`, `404 story.not_found`.
-    pub(crate) async fn story_dismiss_refusals(
-        &self,
-        actor: &Actor,
-        tenant: &str,
-        story_id: &str,
-    ) -> Result<(), Refusal> {
-        let key = story_key(&self.tenant_get(tenant).await?, story_id);
-        self.story_stored(&key).await?.ok_or_else(story_not_found)?;
-        let details = json!({"story_id": story_id});
-        let entry = self.audit_entry(actor, "story.dismiss_refusals", vec![tenant.to_owned()], details);
-        let failed = |error| refused_by_registry("story_dismiss_refusals", &error);
-        // The audit comes first, so that no alert ends without a record of who ended it.
-        self.ports.audit.append(&entry).await.map_err(failed)?;
-        self.dismiss_refusals(&key).await.map_err(failed)
-    }
-
-    /// Makes a producer the owner of a story.
-    ///
-    /// # Errors
-    ///
-    /// `400 request.invalid`; `404` for the workspace, the producer or the story; `409 story.erased`.
-    pub(crate) async fn story_hand_over(
-        &self,
-        actor: &Actor,
-        tenant: &str,
-        story_id: &str,
-        members: &HandoverMembers,
-    ) -> Result<ConnectionId, Refusal> {
-        let missing = || Refusal::of(RefusalKind::Invalid, vec![limits::missing("/producer_id")]);
-        let producer = members.producer_id.as_deref().ok_or_else(missing)?;
-        let key = story_key(&self.tenant_get(tenant).await?, story_id);
-        let owner = self.producer_get(tenant, producer).await?.id;
-        let details = json!({"story_id": story_id, "owner": owner});
-        let entry = self.audit_entry(actor, "story.handover", vec![tenant.to_owned()], details);
-        self.story_change(&key, entry, |state, entry| {
-            if state.is_erased() {
-                return Err(erased());
-            }
-            entry.previous = Some(json!({"owner": state.owner()}));
-            Ok(state.with_owner(owner.clone()))
-        })
-        .await?;
-        Ok(owner)
-    }
-
     /// Writes what `change` makes of the story's state.
     async fn story_change(
         &self,
@@ -279,5 +199,99 @@ impl Bus {
             }
         }
         Err(overtaken())
+    }
+}
+
+impl WorkspaceHandle<RepairStory> {
+    /// Makes the bus take the story's next snapshot as a first one. The present snapshot and the owner
+    /// stay. The reset of an erased story frees its id, and needs the right to erase. The refusals of
+    /// other producers than the owner no longer mark the story.
+    ///
+    /// # Errors
+    ///
+    /// `404 story.not_found`; for an erased story `403 operator.not_registered`,
+    /// or `409 story.erased` until the erasure is done.
+    pub async fn story_reset(&self, story_id: &str) -> Result<(), Refusal> {
+        let Principal { bus, actor, .. } = &self.caller;
+        let key = story_key(&self.workspace, story_id);
+        let running = bus.jobs_running(&key.workspace).await?;
+        if (running.iter()).any(|job| matches!(&job.work, Work::Erasure(of) if of.story_id == story_id)) {
+            return Err(Refusal::policy(
+                RefusalKind::Conflict,
+                rule::STORY_ERASED,
+                "this story is being erased; reset it when that job is done",
+            ));
+        }
+        let details = json!({"story_id": story_id});
+        let entry = bus.audit_entry(actor, "story.reset", vec![self.id().to_string()], details);
+        bus.story_change(&key, entry, |state, entry| {
+            if state.is_erased() {
+                return self.with(EraseStory).map(|_| state.reset());
+            }
+            entry.previous = Some(json!({"sequence_number": state.sequence_number()}));
+            Ok(state.reset())
+        })
+        .await?;
+        let dismissed = bus.end_refusals_of_strangers(&key).await;
+        dismissed.map_err(|e| refused_by_store("story_reset", &e))
+    }
+
+    /// Ends the marks and alerts for the story's refusals until now. The story itself does not change.
+    ///
+    /// # Errors
+    ///
+    /// `404 story.not_found`.
+    pub async fn story_dismiss_refusals(&self, story_id: &str) -> Result<(), Refusal> {
+        let Principal { bus, actor, .. } = &self.caller;
+        let key = story_key(&self.workspace, story_id);
+        bus.story_stored(&key).await?.ok_or_else(story_not_found)?;
+        let details = json!({"story_id": story_id});
+        let entry = bus.audit_entry(
+            actor,
+            "story.dismiss_refusals",
+            vec![self.id().to_string()],
+            details,
+        );
+        let failed = |error| refused_by_registry("story_dismiss_refusals", &error);
+        // The audit comes first, so that no alert ends without a record of who ended it.
+        bus.ports.audit.append(&entry).await.map_err(failed)?;
+        bus.dismiss_refusals(&key).await.map_err(failed)
+    }
+
+    /// Makes a producer the owner of a story.
+    ///
+    /// # Errors
+    ///
+    /// `400 request.invalid`; `404` for the producer or the story; `409 story.erased`.
+    pub async fn story_hand_over(
+        &self,
+        story_id: &str,
+        members: &HandoverMembers,
+    ) -> Result<ConnectionId, Refusal> {
+        let Principal { bus, actor, .. } = &self.caller;
+        let producer = new_owner(members)?;
+        let key = story_key(&self.workspace, story_id);
+        let owner = bus
+            .connection_find(Some(self.id()), ConnectionKind::Producer, producer)
+            .await?
+            .id;
+        let details = json!({"story_id": story_id, "owner": owner});
+        let entry = bus.audit_entry(actor, "story.handover", vec![self.id().to_string()], details);
+        bus.story_change(&key, entry, |state, entry| {
+            if state.is_erased() {
+                return Err(erased());
+            }
+            entry.previous = Some(json!({"owner": state.owner()}));
+            Ok(state.with_owner(owner.clone()))
+        })
+        .await?;
+        Ok(owner)
+    }
+}
+
+impl WorkspaceHandle<ReadStory> {
+    /// Reads a story's last snapshot.
+    pub async fn snapshot(&self, story_id: &str) -> Result<Archived, Refusal> {
+        self.caller.bus.snapshot(&self.workspace, story_id).await
     }
 }

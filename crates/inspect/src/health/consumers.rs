@@ -23,16 +23,16 @@ impl Reader {
     ///
     /// # Errors
     ///
-    /// `404 tenant.not_found`; `400 request.invalid` at `/after`.
+    /// `400 request.invalid` at `/after`.
     pub(crate) async fn health_list(
         &self,
-        tenant: &str,
+        tenant: &Workspace,
         after: Option<&str>,
         limit: usize,
     ) -> Result<Page<Health>, Refusal> {
         let page = self
-            .host
-            .consumer_list(tenant, after, limit.min(MOST_CONSUMERS))
+            .registry_of(tenant)?
+            .consumer_list(after, limit.min(MOST_CONSUMERS))
             .await?;
         let mut entries = Vec::with_capacity(page.entries.len());
         for consumers in page.entries.chunks(evidence::AT_ONCE) {

@@ -2,19 +2,20 @@
 //! Prometheus watches the bus, it also finds what must call an operator.
 
 use std::time::Duration;
-use storybus_core::Bus;
-use storybus_core::domain::trace::keeps_failing;
 
 use futures::future::{join, join_all};
 use futures::stream::{FuturesUnordered, StreamExt as _};
+use storybus_core::Bus;
 use storybus_core::domain::connection::{ALARM_AGE, Connection, Role};
 use storybus_core::domain::delivery::QueueKey;
 use storybus_core::domain::refusal::Refusal;
 use storybus_core::domain::time::Millis;
+use storybus_core::domain::trace::keeps_failing;
 use storybus_core::ops::admin::MAX_PAGE;
 use storybus_core::ops::refused_by_store;
 use storybus_protocol::health::{Health, Problem, ProducerHealth};
 use storybus_protocol::id::{ConnectionId, WorkspaceId};
+use storybus_protocol::rights::ViewAccount;
 
 use super::evidence::AT_ONCE;
 use super::refused_snapshots::{RefusedKill, refused_kills};
@@ -80,7 +81,11 @@ impl Reader {
         let deadline = self.ports().clock.now().plus(time);
         let (mut workspaces, mut after) = (Vec::new(), None);
         loop {
-            let page = self.host.tenant_list(after.as_deref(), MAX_PAGE).await?;
+            let page = self
+                .host
+                .whole_bus(ViewAccount)?
+                .tenant_list(after.as_deref(), MAX_PAGE)
+                .await?;
             workspaces.extend(page.entries.into_iter().map(|workspace| workspace.id));
             after = page.next;
             if after.is_none() {

@@ -91,7 +91,7 @@ impl Reader {
                 .as_ref()
                 .filter(|(first, _)| first == id)
                 .and_then(|(_, it)| *it);
-            let Some(page) = unless_deleted(self.health_list(id.as_str(), after, room).await)? else {
+            let Some(page) = unless_deleted(self.health_list(workspace, after, room).await)? else {
                 continue;
             };
             room -= page.entries.len();
@@ -140,11 +140,9 @@ impl Reader {
         let (id, now) = (&workspace.id, self.ports().clock.now());
         let mut health = traffic.of_workspace(id, now);
         let mut after = None;
-        while let Some(page) = unless_deleted(
-            self.host
-                .producer_list(id.as_str(), after.as_deref(), MAX_PAGE)
-                .await,
-        )? {
+        let registry = self.registry_of(workspace)?;
+        loop {
+            let page = registry.producer_list(after.as_deref(), MAX_PAGE).await?;
             health
                 .producers
                 .extend(page.entries.iter().map(|it| traffic.producer_health(it, now)));

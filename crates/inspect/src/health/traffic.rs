@@ -6,16 +6,16 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
-use storybus_core::Bus;
-use storybus_core::ops::admin::Page;
 
 use serde::{Deserialize, Serialize};
+use storybus_core::Bus;
 use storybus_core::domain::activity::RefusedPublish;
 use storybus_core::domain::archived::{Order, TimeRange};
-use storybus_core::domain::connection::Connection;
+use storybus_core::domain::connection::{Connection, Workspace};
 use storybus_core::domain::kill_notice::is_kill_notice;
 use storybus_core::domain::refusal::Refusal;
 use storybus_core::domain::time::Millis;
+use storybus_core::ops::admin::Page;
 use storybus_core::ops::refused_by_store;
 use storybus_core::ops::scan::{CHUNK, Scan};
 use storybus_core::ports::archive::HeadQuery;
@@ -228,15 +228,15 @@ impl Reader {
     ///
     /// # Errors
     ///
-    /// `404 tenant.not_found`; `400 request.invalid` at `/after`.
+    /// `400 request.invalid` at `/after`.
     pub(crate) async fn producer_health_list(
         &self,
-        tenant: &str,
+        tenant: &Workspace,
         after: Option<&str>,
         limit: usize,
     ) -> Result<Page<ProducerHealth>, Refusal> {
-        let workspace = self.host.tenant_get(tenant).await?.id;
-        let page = self.host.producer_list(tenant, after, limit).await?;
+        let workspace = tenant.id.clone();
+        let page = self.registry_of(tenant)?.producer_list(after, limit).await?;
         let traffic = self.traffic(&[&workspace]).await?.pop().unwrap_or_default();
         let now = self.ports().clock.now();
         let entries = page.entries.iter().map(|it| traffic.producer_health(it, now));

@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 
 use storybus_core::domain::activity::RefusedPublish;
 use storybus_core::domain::archived::{Head, Order, Position, TimeRange};
+use storybus_core::domain::connection::Workspace;
 use storybus_core::domain::filter::TypePattern;
 use storybus_core::domain::kill_notice::is_kill_notice;
 use storybus_core::domain::refusal::Refusal;
@@ -178,13 +179,13 @@ impl Reader {
     ///
     /// # Errors
     ///
-    /// `404 tenant.not_found`; `400 request.invalid` at `/before`.
+    /// `400 request.invalid` at `/before`.
     pub(crate) async fn activity_list(
         &self,
-        tenant: &str,
+        tenant: &Workspace,
         query: &ActivityQuery<'_>,
     ) -> Result<ActivityPage, Refusal> {
-        let workspace = self.host.tenant_get(tenant).await?.id;
+        let workspace = tenant.id.clone();
         let mut cursor = match query.before {
             None => Cursor::default(),
             Some(text) => self.cursor(text)?,

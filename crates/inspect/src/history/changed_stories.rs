@@ -1,7 +1,7 @@
 //! The stories of a workspace by their last change.
 
 use storybus_core::domain::archived::{Archived, Head, Position};
-use storybus_core::domain::connection::PLANNED;
+use storybus_core::domain::connection::{PLANNED, Workspace};
 use storybus_core::domain::kill_notice::is_kill_notice;
 use storybus_core::domain::refusal::Refusal;
 use storybus_core::ops::admin::Page;
@@ -86,19 +86,15 @@ impl ChangedStory {
 impl Reader {
     /// Up to `limit` stories after the place `after`, the one with the newest snapshot first. With a
     /// filter, a page may be short and still have a `next`.
-    ///
-    /// # Errors
-    ///
-    /// `404 tenant.not_found`.
     pub(crate) async fn stories_by_change(
         &self,
-        tenant: &str,
+        tenant: &Workspace,
         detail: StoryDetail,
         filter: &StoryFilter<'_>,
         after: Option<&str>,
         limit: usize,
     ) -> Result<Page<ChangedStory>, Refusal> {
-        let (workspace, words) = (self.host.tenant_get(tenant).await?, Words::of(filter.search));
+        let (workspace, words) = (tenant.clone(), Words::of(filter.search));
         let count = if *filter == StoryFilter::default() {
             limit.saturating_add(1)
         } else {

@@ -79,17 +79,17 @@ impl Reader {
     ///
     /// # Errors
     ///
-    /// `404 tenant.not_found`; `400 request.invalid` at `/after`.
+    /// `400 request.invalid` at `/after`.
     pub(crate) async fn marked_stories(
         &self,
-        tenant: &str,
+        tenant: &Workspace,
         detail: StoryDetail,
         (mark, filter): (StoryTrouble, &StoryFilter<'_>),
         after: Option<&str>,
         limit: usize,
     ) -> Result<Page<MarkedStory>, Refusal> {
         let search = MarkSearch {
-            workspace: self.host.tenant_get(tenant).await?,
+            workspace: tenant.clone(),
             detail,
             mark,
             filter,
@@ -153,7 +153,7 @@ impl Reader {
         after: Option<&str>,
         limit: usize,
     ) -> Result<Page<MarkedStory>, Refusal> {
-        let tenant = search.workspace.id.as_str();
+        let tenant = &search.workspace;
         let mut scan = Scan::within(&*self.ports().clock, CHECKED, TIME);
         let mut entries = Vec::new();
         let mut next = after.map(str::to_owned);
@@ -275,7 +275,7 @@ impl Reader {
                 .unwrap_or_default()
         };
         let digests: Vec<_> = stories.iter().map(digest).collect();
-        let troubles = self.story_troubles(search.workspace.id.as_str(), search.detail, &digests);
+        let troubles = self.story_troubles(&search.workspace, search.detail, &digests);
         for (story, marks) in stories.iter_mut().zip(troubles.await?) {
             story.marks.retain(|known| !marks.contains(known));
             story.marks.extend(marks);

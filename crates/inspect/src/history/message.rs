@@ -1,10 +1,12 @@
 //! What a message contains, and how it differs from another one.
 
 use storybus_core::domain::archived::Archived;
+use storybus_core::domain::connection::Workspace;
 use storybus_core::domain::refusal::Refusal;
 use storybus_core::ops::lookup::message_not_found;
 use storybus_json::Document;
 use storybus_protocol::admin::Difference;
+use storybus_protocol::id::{MessageId, Parsed};
 
 use crate::reader::Reader;
 
@@ -25,11 +27,14 @@ impl Reader {
     ///
     /// # Errors
     ///
-    /// `404 tenant.not_found`, `404 message.not_found`.
-    pub(crate) async fn message_get(&self, tenant: &str, message_id: &str) -> Result<Archived, Refusal> {
-        let workspace = self.host.tenant_get(tenant).await?.id;
-        let message_id = message_id.parse().map_err(|_| message_not_found())?;
-        self.message_find(&workspace, message_id)
+    /// `404 message.not_found`.
+    pub(crate) async fn message_get(
+        &self,
+        tenant: &Workspace,
+        message_id: Parsed<MessageId>,
+    ) -> Result<Archived, Refusal> {
+        let message_id = message_id.map_err(|_| message_not_found())?;
+        self.message_find(&tenant.id, message_id)
             .await?
             .ok_or_else(message_not_found)
     }
@@ -38,12 +43,12 @@ impl Reader {
     ///
     /// # Errors
     ///
-    /// `404 tenant.not_found`, `404 message.not_found`.
+    /// `404 message.not_found`.
     pub(crate) async fn message_difference(
         &self,
-        tenant: &str,
-        before: &str,
-        after: &str,
+        tenant: &Workspace,
+        before: Parsed<MessageId>,
+        after: Parsed<MessageId>,
     ) -> Result<Difference, Refusal> {
         let (before, after) = (
             self.message_get(tenant, before).await?,

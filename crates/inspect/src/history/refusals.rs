@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
+use storybus_core::domain::connection::Workspace;
 use storybus_core::domain::refusal::Refusal;
 use storybus_core::domain::time::Millis;
 use storybus_core::ops::refused_by_store;
@@ -13,16 +14,12 @@ use crate::reader::Reader;
 
 impl Reader {
     /// Counts the latest refusals of a workspace, or of one of its producers.
-    ///
-    /// # Errors
-    ///
-    /// `404 tenant.not_found`.
     pub(crate) async fn refusal_counts(
         &self,
-        tenant: &str,
+        tenant: &Workspace,
         producer: Option<&str>,
     ) -> Result<RuleCounts, Refusal> {
-        let workspace = self.host.tenant_get(tenant).await?.id;
+        let workspace = tenant.id.clone();
         let (mut rules, mut before, mut scan) = (BTreeMap::new(), None, Scan::begin(&*self.ports().clock));
         let complete = loop {
             let listed = self

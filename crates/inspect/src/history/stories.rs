@@ -2,6 +2,7 @@
 
 use futures::future::try_join_all;
 use storybus_core::domain::archived::{Head, Order, Position};
+use storybus_core::domain::connection::Workspace;
 use storybus_core::domain::kill_notice::is_kill_notice;
 use storybus_core::domain::record::{StoryKey, story_digest};
 use storybus_core::domain::refusal::Refusal;
@@ -69,13 +70,13 @@ impl Reader {
     /// The same.
     pub(crate) async fn story_search(
         &self,
-        tenant: &str,
+        tenant: &Workspace,
         detail: StoryDetail,
         search: &str,
         after: Option<&str>,
         limit: usize,
     ) -> Result<Page<TitledStory>, Refusal> {
-        let (workspace, search) = (self.host.tenant_get(tenant).await?.id, Words::of(search));
+        let (workspace, search) = (tenant.id.clone(), Words::of(search));
         let mut found = Page {
             entries: Vec::new(),
             next: after.map(str::to_owned),
@@ -183,15 +184,15 @@ impl Reader {
     ///
     /// # Errors
     ///
-    /// `404 tenant.not_found`, `404 story.not_found`; `400 request.invalid` at `/after`.
+    /// `404 story.not_found`; `400 request.invalid` at `/after`.
     pub(crate) async fn story_timeline(
         &self,
-        tenant: &str,
+        tenant: &Workspace,
         story_id: &str,
         after: Option<&str>,
         limit: usize,
     ) -> Result<StoryTimeline, Refusal> {
-        let workspace = self.host.tenant_get(tenant).await?.id;
+        let workspace = tenant.id.clone();
         let after = after.map(|text| Position(text.to_owned()));
         if after
             .as_ref()

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use futures::future::try_join_all;
 use storybus_core::domain::archived::{Archived, Head, Order, Position};
+use storybus_core::domain::connection::Workspace;
 use storybus_core::domain::kill_notice::is_kill_notice;
 use storybus_core::domain::record::{StoryKey, story_digest};
 use storybus_core::domain::refusal::Refusal;
@@ -124,10 +125,10 @@ impl Reader {
     ///
     /// # Errors
     ///
-    /// `404 tenant.not_found`, `404 story.not_found`; `400 request.invalid` at `/before`.
+    /// `404 story.not_found`; `400 request.invalid` at `/before`.
     pub(crate) async fn story_history(
         &self,
-        tenant: &str,
+        tenant: &Workspace,
         detail: StoryDetail,
         story_id: &str,
         before: Option<&str>,
@@ -143,7 +144,7 @@ impl Reader {
     /// The same.
     pub(crate) async fn story_in_full(
         &self,
-        tenant: &str,
+        tenant: &Workspace,
         detail: StoryDetail,
         story_id: &str,
         before: Option<&str>,
@@ -153,7 +154,7 @@ impl Reader {
 
     async fn history(
         &self,
-        tenant: &str,
+        tenant: &Workspace,
         detail: StoryDetail,
         story_id: &str,
         before: Option<&str>,
@@ -161,7 +162,7 @@ impl Reader {
     ) -> Result<StoryHistory, Refusal> {
         let (archive, refused) = (&self.ports().archive, |e| refused_by_store("story_history", &e));
         let key = StoryKey {
-            workspace: self.host.tenant_get(tenant).await?.id,
+            workspace: tenant.id.clone(),
             digest: story_digest(story_id),
         };
         let before = before.map(|text| Position(text.to_owned()));

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures::future::try_join_all;
 use storybus_core::domain::archived::Head;
-use storybus_core::domain::connection::Connection;
+use storybus_core::domain::connection::{Connection, Workspace};
 use storybus_core::domain::delivery::QueueKey;
 use storybus_core::domain::message::About;
 use storybus_core::domain::record::{StoryKey, story_digest};
@@ -48,14 +48,14 @@ impl Reader {
     /// The troubles of each of these stories, by their digests.
     pub(crate) async fn story_troubles(
         &self,
-        tenant: &str,
+        tenant: &Workspace,
         detail: StoryDetail,
         stories: &[[u8; 16]],
     ) -> Result<Vec<Vec<StoryTrouble>>, Refusal> {
         if stories.is_empty() {
             return Ok(Vec::new());
         }
-        let workspace = self.host.tenant_get(tenant).await?.id;
+        let workspace = tenant.id.clone();
         let began = self.ports().clock.now();
         let refusals = self.refused_snapshots(&workspace, stories).await;
         let refusals = refusals.map_err(|e| refused_by_store("story_troubles", &e))?;

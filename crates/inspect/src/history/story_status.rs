@@ -2,6 +2,7 @@
 
 use futures::future::try_join_all;
 use storybus_core::domain::archived::{Archived, Position};
+use storybus_core::domain::connection::Workspace;
 use storybus_core::domain::refusal::{Refusal, RefusalKind};
 use storybus_core::ops::refused_by_store;
 use storybus_core::ops::story::story_key;
@@ -23,15 +24,15 @@ impl Reader {
     ///
     /// # Errors
     ///
-    /// `404 tenant.not_found`, `404 story.not_found`.
+    /// `404 story.not_found`.
     pub(crate) async fn story_status(
         &self,
-        tenant: &str,
+        tenant: &Workspace,
         detail: StoryDetail,
         story_id: &str,
     ) -> Result<StoryStatus, Refusal> {
         let refused = |e| refused_by_store("story_status", &e);
-        let workspace = self.host.tenant_get(tenant).await?;
+        let workspace = tenant.clone();
         let key = story_key(&workspace, story_id);
         let story = self.story_stored(&key).await?;
         if story.is_none() {

@@ -4,21 +4,21 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use storybus_core::domain::archived::{Head, Position};
-use storybus_core::domain::connection::Connection;
+use storybus_core::domain::connection::{Connection, Workspace};
 use storybus_core::domain::envelope::read_takedown;
 use storybus_core::domain::record::{Record, RecordKey, RecordState};
 use storybus_core::domain::refusal::Refusal;
 use storybus_core::domain::time::Millis;
 use storybus_core::domain::trace::{QueueTrace, Trace, TraceState};
-use storybus_core::ops::Caller;
 use storybus_core::ops::lookup::message_not_found;
-use storybus_core::ops::refused_by_store;
+use storybus_core::ops::{Caller, refused_by_store};
 use storybus_core::ports::Memo;
 use storybus_core::ports::queues::RETENTION;
 use storybus_core::ports::snapshots::unless_damaged;
 use storybus_protocol::admin::{ConsumerTrace, Delivery, DeliveryState, MessageTrace};
 use storybus_protocol::answer::MessageState;
-use storybus_protocol::id::{ConnectionId, MessageId, WorkspaceId};
+use storybus_protocol::id::{ConnectionId, MessageId, Parsed, WorkspaceId};
+use storybus_protocol::rights::ViewQueue;
 
 use crate::reader::Reader;
 
@@ -78,14 +78,14 @@ impl Reader {
     ///
     /// # Errors
     ///
-    /// `404 tenant.not_found`, `404 message.not_found`.
+    /// `404 message.not_found`.
     pub(crate) async fn message_trace(
         &self,
-        tenant: &str,
-        message_id: &str,
+        tenant: &Workspace,
+        message_id: Parsed<MessageId>,
     ) -> Result<(MessageTrace, Option<Head>), Refusal> {
-        let workspace = self.host.tenant_get(tenant).await?.id;
-        let message_id: MessageId = message_id.parse().map_err(|_| message_not_found())?;
+        let workspace = tenant.id.clone();
+        let message_id = message_id.map_err(|_| message_not_found())?;
         let key = RecordKey {
             workspace: workspace.clone(),
             message_id,
@@ -172,12 +172,11 @@ impl Reader {
             return Ok(true);
         }
         // SQS does not show what a replay has delivered.
-        let attempts = self.host.push_attempt_list(
-            caller.workspace.id.as_str(),
-            client.id.as_str(),
-            Some(trace.message_id),
-        );
-        Ok(!attempts.await?.is_empty())
+        let queue = self
+            .host
+            .queue(caller.workspace.id.as_str(), client.id.as_str(), ViewQueue)
+            .await?;
+        Ok(!queue.push_attempt_list(Some(trace.message_id)).await?.is_empty())
     }
 
     pub(super) async fn audience(&self, workspace: WorkspaceId) -> Result<Audience, Refusal> {

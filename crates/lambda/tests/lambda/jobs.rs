@@ -11,6 +11,7 @@ use storybus_core::ops::jobs::ReplayMembers;
 use storybus_core::ports::{Clock, StoreError};
 use storybus_lambda::jobs::{JobFailed, JobRunner, Onward};
 use storybus_lambda::{Handler, QueueHandler};
+use storybus_protocol::rights::Redeliver;
 use storybus_testkit::clock::START;
 use storybus_testkit::faulty::{Call, Fault, Faulty, Plan};
 
@@ -55,7 +56,10 @@ async fn replay(world: &World, messages: usize) -> Job {
     world
         .bus
         .as_host()
-        .replay_start("w-demo", "c-demo", &members)
+        .queue("w-demo", "c-demo", Redeliver)
+        .await
+        .unwrap()
+        .replay_start(&members)
         .await
         .unwrap()
 }

@@ -1,15 +1,14 @@
 //! Whether a relay can do its work: the database answers, the spool takes files, every partner is usable, and none refuses the sender itself.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use serde::Serialize;
-use storybus_sender::answer::{About, Answer, Outcome, Retry};
 use storybus_sender::ports::{Clock, SystemClock};
+use storybus_sender::relay::Targets;
 
 use super::BUS;
-use super::availability::Availability;
 
 /// A relay takes a step every half second, and one step ends within a minute: after this it is stuck.
 const STUCK: Duration = Duration::from_secs(90);
@@ -22,7 +21,7 @@ const SPOOL_HANGING: Duration = Duration::from_secs(90);
 #[derive(Debug)]
 pub(super) struct Health {
     clock: SystemClock,
-    pub(super) availability: Availability,
+    pub(super) targets: Targets,
     state: Mutex<State>,
 }
 
@@ -35,10 +34,6 @@ struct State {
     trouble: Option<(String, Duration)>,
     /// By their targets.
     spools: BTreeMap<String, SpoolHealth>,
-    /// Which targets refuse the sender.
-    refused: BTreeMap<String, Refusal>,
-    /// Which targets have taken a message.
-    accepted: BTreeSet<String>,
     /// The partners whose settings cannot be used, and when they were read.
     unusable: (Vec<String>, Duration),
     /// Why the database may hide messages, and since when.
@@ -75,15 +70,6 @@ impl SpoolHealth {
     }
 }
 
-#[derive(Debug)]
-struct Refusal {
-    why: String,
-    since: Duration,
-    last_at: Duration,
-    /// Whether each answer since then may have meant only its message.
-    is_ambiguous: bool,
-}
-
 /// Why a relay is not well.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub(super) struct Reason {
@@ -99,17 +85,15 @@ pub(super) struct Reason {
 }
 
 impl Health {
-    pub(super) fn new(clock: SystemClock, availability: Availability) -> Self {
+    pub(super) fn new(clock: SystemClock) -> Self {
         Self {
             clock,
-            availability,
+            targets: Targets::default(),
             state: Mutex::new(State {
                 well_at: clock.elapsed(),
                 started: false,
                 trouble: None,
                 spools: BTreeMap::new(),
-                refused: BTreeMap::new(),
-                accepted: BTreeSet::new(),
                 unusable: Default::default(),
                 hidden_rows: None,
             }),
@@ -131,12 +115,6 @@ impl Health {
         let since = hidden.take().map(|(_, since)| since);
         *hidden = fault.map(|fault| (fault.to_owned(), since.unwrap_or(self.clock.elapsed())));
         since.is_none()
-    }
-
-    /// Forgets all targets but these.
-    pub(super) fn serve(&self, targets: &[String]) {
-        self.state().refused.retain(|target, _| targets.contains(target));
-        self.availability.serve(targets);
     }
 
     /// A step went well. Whether one before it had not.
@@ -174,67 +152,6 @@ impl Health {
         let trouble = &mut state.spool(target).trouble;
         let since = trouble.as_ref().map_or(began, |(_, since)| *since);
         *trouble = Some((error.to_owned(), since));
-    }
-
-    pub(super) fn has_accepted(&self, target: &str) -> bool {
-        self.state().accepted.contains(target)
-    }
-
-    /// A partner answered. Returns its new status, if that has changed. `delay` is the time until the next attempt.
-    pub(super) fn answered(
-        &self,
-        target: &str,
-        answer: &Answer,
-        delay: Option<Duration>,
-    ) -> Option<SenderStatus> {
-        let welcome = match (answer.about, answer.outcome) {
-            (_, Outcome::Accepted | Outcome::Duplicate) | (About::Message, Outcome::Refused) => true,
-            // After refused credentials, new ones are made and tried at once.
-            (About::Sender, _) if answer.retry == Retry::NewToken && delay == Some(Duration::ZERO) => {
-                return None;
-            }
-            (About::Sender, _) if answer.retry != Retry::Backoff => false,
-            _ => return None,
-        };
-        let now = self.clock.elapsed();
-        let mut state = self.state();
-        if welcome {
-            if !state.accepted.contains(target) {
-                state.accepted.insert(target.to_owned());
-            }
-            return state.refused.remove(target).map(|_| SenderStatus::Accepted);
-        }
-        let earlier = state.refused.get(target);
-        let why = [answer.rule.clone(), answer.detail.clone()];
-        let why: Vec<String> = why.into_iter().flatten().collect();
-        let refusal = Refusal {
-            why: why.join(": "),
-            since: earlier.map_or(now, |it| it.since),
-            last_at: now,
-            is_ambiguous: answer.is_ambiguous() && earlier.is_none_or(|it| it.is_ambiguous),
-        };
-        let earlier = state.refused.insert(target.to_owned(), refusal);
-        earlier.is_none().then_some(SenderStatus::Refused)
-    }
-
-    /// The targets with a failure that a single message may have caused.
-    pub(super) fn suspected_targets(&self) -> BTreeSet<String> {
-        let mut targets = BTreeSet::from_iter(self.availability.failing());
-        let state = self.state();
-        let ambiguous = state.refused.iter().filter(|(_, refusal)| refusal.is_ambiguous);
-        targets.extend(ambiguous.map(|(target, _)| target.clone()));
-        targets
-    }
-
-    /// Forgets such failures from before a time at which the target had no unfinished message.
-    /// Returns whether that has ended a refusal.
-    pub(super) fn target_was_idle(&self, target: &str, at: Duration) -> bool {
-        self.availability.forget(target, at);
-        let refused = &mut self.state().refused;
-        let is_over = refused
-            .get(target)
-            .is_some_and(|it| it.is_ambiguous && it.last_at < at);
-        is_over && refused.remove(target).is_some()
     }
 
     /// Why it is not well; empty when it is.
@@ -281,12 +198,20 @@ impl Health {
                 seconds: seconds(since),
             })
         }));
-        reasons.extend(state.refused.iter().map(|(target, refusal)| Reason {
-            reason: "sender_refused",
-            target: Some(target.clone()),
-            detail: refusal.why.clone(),
-            seconds: seconds(refusal.since),
-        }));
+        reasons.extend(
+            self.targets
+                .conditions()
+                .into_iter()
+                .filter_map(|(target, condition)| {
+                    let refusal = condition.refusal?;
+                    Some(Reason {
+                        reason: "sender_refused",
+                        target: Some(target),
+                        detail: refusal.detail,
+                        seconds: seconds(refusal.since),
+                    })
+                }),
+        );
         let (unusable, since) = &state.unusable;
         reasons.extend(unusable.iter().map(|target| Reason {
             reason: "partner_unusable",
@@ -299,36 +224,13 @@ impl Health {
     }
 }
 
-/// Whether a partner accepts the sender.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum SenderStatus {
-    /// It takes messages again.
-    Accepted,
-    /// It refuses the sender itself, and so every message.
-    Refused,
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use storybus_sender::answer::Left;
-
-    fn answer(outcome: Outcome, about: About, retry: Retry) -> Answer {
-        Answer {
-            outcome,
-            status: Some(401),
-            rule: Some("producer.unauthenticated".to_owned()),
-            detail: Some("log in again".to_owned()),
-            retry,
-            retry_after: None,
-            about,
-            left: Left::Nothing,
-        }
-    }
 
     #[test]
     fn a_relay_is_well_once_it_has_looked() {
-        let health = Health::new(SystemClock, Availability::new(&[]));
+        let health = Health::new(SystemClock);
         assert_eq!(health.reasons()[0].reason, "starting");
         assert!(!health.stepped());
         assert!(health.reasons().is_empty());
@@ -343,7 +245,7 @@ mod tests {
 
     #[test]
     fn a_spool_makes_it_unwell_after_a_minute_without_a_success() {
-        let health = Health::new(SystemClock, Availability::new(&[]));
+        let health = Health::new(SystemClock);
         health.stepped();
         let start = SystemClock.elapsed();
         let at = |seconds| start + Duration::from_secs(seconds);
@@ -363,7 +265,7 @@ mod tests {
 
     #[test]
     fn a_spool_that_hangs_makes_it_unwell_and_is_named() {
-        let health = Health::new(SystemClock, Availability::new(&[]));
+        let health = Health::new(SystemClock);
         let before = SystemClock.elapsed();
         health.spool_is_alive("acme");
         let hanging = |at| {
@@ -379,34 +281,8 @@ mod tests {
     }
 
     #[test]
-    fn only_an_ambiguous_refusal_ends_with_the_last_message() {
-        let clear = answer(Outcome::Refused, About::Sender, Retry::No);
-        let ambiguous = Answer {
-            status: Some(404),
-            rule: Some("http.404".to_owned()),
-            ..clear.clone()
-        };
-        for (answers, ends) in [
-            ([&ambiguous, &ambiguous], true),
-            ([&ambiguous, &clear], false),
-            ([&clear, &ambiguous], false),
-        ] {
-            let health = Health::new(SystemClock, Availability::new(&[]));
-            health.stepped();
-            let before = SystemClock.elapsed();
-            for answer in answers {
-                health.answered("acme", answer, None);
-            }
-            assert!(!health.target_was_idle("acme", before), "the count is older");
-            assert_eq!(health.suspected_targets().contains("acme"), ends);
-            health.target_was_idle("acme", SystemClock.elapsed() + Duration::from_secs(1));
-            assert_eq!(health.reasons().is_empty(), ends);
-        }
-    }
-
-    #[test]
     fn an_unusable_partner_makes_it_unwell_until_a_reload_mends_it() {
-        let health = Health::new(SystemClock, Availability::new(&[]));
+        let health = Health::new(SystemClock);
         health.stepped();
         health.set_unusable(&["acme".to_owned()]);
         let reasons = health.reasons();
@@ -415,33 +291,6 @@ mod tests {
             ("partner_unusable", Some("acme"))
         );
         health.set_unusable(&[]);
-        assert!(health.reasons().is_empty());
-    }
-
-    #[test]
-    fn a_partner_that_refuses_the_sender_makes_it_unwell_until_it_takes_something() {
-        let health = Health::new(SystemClock, Availability::new(&[]));
-        health.stepped();
-        let refused = answer(Outcome::Refused, About::Sender, Retry::No);
-        let again = answer(Outcome::Refused, About::Sender, Retry::NewToken);
-        let at_once = Some(Duration::ZERO);
-        assert_eq!(
-            health.answered("bus", &again, at_once),
-            None,
-            "a new token may be taken"
-        );
-        assert_eq!(health.answered("bus", &again, None), Some(SenderStatus::Refused));
-        assert_eq!(health.answered("bus", &refused, None), None, "that is known");
-        let reasons = health.reasons();
-        assert_eq!(reasons.len(), 1);
-        assert_eq!(reasons[0].target.as_deref(), Some("bus"));
-        assert_eq!(reasons[0].detail, "producer.unauthenticated: log in again");
-        let down = answer(Outcome::NetworkError, About::Moment, Retry::Backoff);
-        assert_eq!(health.answered("bus", &down, None), None);
-        assert_eq!(health.reasons().len(), 1);
-        let other = answer(Outcome::Accepted, About::Message, Retry::No);
-        assert_eq!(health.answered("acme", &other, None), None);
-        assert_eq!(health.answered("bus", &other, None), Some(SenderStatus::Accepted));
         assert!(health.reasons().is_empty());
     }
 }

@@ -3,7 +3,6 @@
 //! The sending itself is [`storybus_sender::relay`]. Here is what a long-running process adds to it: `/healthz` and
 //! `/metrics`, the log, the directories of files that it watches (`spool`), and an end in good order.
 
-mod availability;
 mod edi;
 pub mod events;
 mod health;
@@ -29,7 +28,6 @@ use tokio::net::TcpListener;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 
-use self::availability::Availability;
 use self::health::Health;
 use self::metrics::Metrics;
 use self::monitoring::Monitoring;
@@ -122,7 +120,8 @@ pub async fn run(options: Options, stop: &Stop) -> Result<(), RelayError> {
     let clock = SystemClock;
     let tls = receipts_listener.as_ref().and_then(|it| it.certificate.clone());
     let metrics = Arc::new(Metrics::new(&setup.targets, tls));
-    let health = Arc::new(Health::new(clock, Availability::new(&setup.targets)));
+    let health = Arc::new(Health::new(clock));
+    health.targets.serve(&setup.targets);
     let observer = RelayObserver::new(attempts.clone(), metrics.clone(), health.clone(), clock);
     let context = SpoolContext {
         outbox: outbox.clone(),
@@ -167,7 +166,7 @@ pub async fn run(options: Options, stop: &Stop) -> Result<(), RelayError> {
         spools.serve(&setup.partners, &setup.unusable);
         let known = [setup.targets, setup.unusable].concat();
         watchers.spawn(unroutable::watch(outbox.clone(), known, clock));
-        watchers.spawn(idle_targets::watch(outbox.clone(), health.clone(), clock));
+        watchers.spawn(idle_targets::watch(outbox.clone(), health.targets.clone(), clock));
         if !accepts_row_security {
             watchers.spawn(hidden_rows::watch(outbox.clone(), health.clone(), clock));
         }
@@ -177,7 +176,10 @@ pub async fn run(options: Options, stop: &Stop) -> Result<(), RelayError> {
             metrics.edi.clone(),
             clock,
         ));
-        let relay = setup.relay.observer(observer.clone());
+        let relay = setup
+            .relay
+            .observer(observer.clone())
+            .targets(health.targets.clone());
         // The relay stops when `_running` is dropped.
         let ((_running, retired), (ending, mut ended)) = (oneshot::channel::<()>(), oneshot::channel());
         relays.spawn(async move { ending.send(relay.run(async { drop(retired.await) }).await) });
@@ -198,7 +200,7 @@ pub async fn run(options: Options, stop: &Stop) -> Result<(), RelayError> {
             tracing::error!(%error, "messages to AS2 and AS4 partners wait; other targets go on");
         }
         metrics.serve(&setup.targets);
-        health.serve(&setup.targets);
+        health.targets.serve(&setup.targets);
         receipts.send_replace(setup.receipts.clone());
         tracing::info!(
             targets = setup.targets.join(","),

@@ -10,6 +10,8 @@ use axum::routing::get;
 use http::StatusCode;
 use http::header::{ALLOW, CACHE_CONTROL, CONNECTION, CONTENT_TYPE, HeaderValue};
 use serde_json::json;
+use storybus_host::listener::{Counts, Limits, Listener};
+use storybus_host::process::METRICS_TYPE;
 use storybus_sender::outbox::{Outbox, Stats};
 use storybus_sender::ports::{Clock, SystemClock};
 use tokio::net::TcpListener;
@@ -17,8 +19,6 @@ use tokio::sync::{Mutex, watch};
 
 use super::health::Health;
 use super::metrics::Metrics;
-use storybus_host::listener::{Counts, Limits, Listener};
-use storybus_host::process::METRICS_TYPE;
 
 /// How many clients may be connected at once.
 const CONNECTIONS: usize = 16;
@@ -105,14 +105,29 @@ async fn healthz(State(relay): State<Arc<Monitoring>>) -> Response {
         false => (StatusCode::SERVICE_UNAVAILABLE, "failing"),
     };
     // An unreachable target is no reason: another relay could do no better, and a restart changes nothing.
-    let body = json!({"status": word, "reasons": reasons, "targets": relay.health.availability.views()});
+    let targets = relay
+        .health
+        .targets
+        .conditions()
+        .into_iter()
+        .map(|(target, condition)| {
+            let outage = condition.outage.as_ref();
+            json!({
+                "target": target,
+                "last_delivered_at": condition.last_delivered_at,
+                "unreachable_since": outage.map(|it| it.since),
+                "detail": outage.map(|it| &it.detail),
+            })
+        });
+    let body = json!({"status": word, "reasons": reasons, "targets": Vec::from_iter(targets)});
     answer(status, "application/json", format!("{body}\n"))
 }
 
 async fn metrics(State(relay): State<Arc<Monitoring>>) -> Response {
     let stats = relay.stats().await;
     let healthy = relay.health.reasons().is_empty();
-    let failing = relay.health.availability.failing();
+    let targets = relay.health.targets.conditions().into_iter();
+    let failing = Vec::from_iter(targets.filter_map(|(target, condition)| condition.outage.map(|_| target)));
     match relay.metrics.render(stats.as_ref(), healthy, &failing) {
         Ok(body) => answer(StatusCode::OK, METRICS_TYPE, body),
         Err(_) => text(

@@ -3,18 +3,16 @@
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use storybus_protocol::time::Millis;
+use storybus_host::logging::NonBlockingWriter;
 use storybus_sender::answer::Answer;
 use storybus_sender::outbox::{MAY_REPEAT, OutboxError, State, cause};
 use storybus_sender::ports::{Clock, SystemClock};
-use storybus_sender::relay::{Attempted, Ended, Observer, ResendEvent, StepTaken};
+use storybus_sender::relay::{Attempted, Ended, Observer, ResendEvent, StepTaken, TargetChange};
 
-use super::availability::Moment;
 use super::events;
-use super::health::{Health, SenderStatus};
+use super::health::Health;
 use super::metrics::Metrics;
 use super::spool::EndedKeys;
-use storybus_host::logging::NonBlockingWriter;
 
 /// How often an outbox that keeps failing is logged.
 const AGAIN: Duration = Duration::from_secs(60);
@@ -44,13 +42,6 @@ impl RelayObserver {
             spools: EndedKeys::default(),
         }
     }
-
-    fn now(&self) -> Moment {
-        Moment {
-            elapsed: self.clock.elapsed(),
-            time: Millis(i64::try_from(self.clock.since_epoch().as_millis()).unwrap_or(i64::MAX)),
-        }
-    }
 }
 
 impl Observer for RelayObserver {
@@ -71,44 +62,55 @@ impl Observer for RelayObserver {
             delay_ms = attempt.delay.map(events::milliseconds),
             "attempted"
         );
-        let availability = &self.health.availability;
-        if let Some(away) = availability.answered(target, answer, attempt.delay.is_some(), self.now()) {
-            tracing::info!(
+    }
+
+    fn target_changed(&self, target: &str, change: &TargetChange) {
+        match change {
+            TargetChange::Unreachable(outage) => {
+                let text = match outage.is_held {
+                    true => {
+                        "the bus is held after a restore; its messages wait until an operator runs `storybus restores resume`"
+                    }
+                    false => {
+                        "nothing gets through to this target; its messages are kept, and tried again until it works"
+                    }
+                };
+                tracing::warn!(
+                    target_name = target,
+                    since = outage.since.to_rfc3339(),
+                    detail = outage.detail,
+                    "{text}"
+                );
+            }
+            TargetChange::Reachable(after) => tracing::info!(
                 target_name = target,
-                seconds = away.as_secs(),
+                seconds = after.as_secs(),
                 "the target can be reached again"
-            );
-        }
-        // The retries of one bad message say nothing new about a partner that takes others.
-        if attempt.attempt > 1 && answer.is_ambiguous() && self.health.has_accepted(target) {
-            return;
-        }
-        match self.health.answered(target, answer, attempt.delay) {
-            Some(SenderStatus::Refused) if answer.is_ambiguous() => tracing::error!(
+            ),
+            TargetChange::RefusesSender { key, answer } if answer.is_ambiguous() => tracing::error!(
                 target_name = target,
-                key = attempt.key,
+                key,
                 status = answer.status,
-                rule,
+                rule = answer.rule.as_deref(),
                 detail = answer.detail.as_deref(),
                 "the partner refuses this sender, or only this message; it is tried again after a pause"
             ),
-            Some(SenderStatus::Refused) => tracing::error!(
+            TargetChange::RefusesSender { answer, .. } => tracing::error!(
                 target_name = target,
                 status = answer.status,
-                rule,
+                rule = answer.rule.as_deref(),
                 detail = answer.detail.as_deref(),
                 "the partner refuses this sender; nothing is refused for it, and one message is tried after each pause"
             ),
-            Some(SenderStatus::Accepted) => {
-                tracing::info!(target_name = target, "the partner takes messages again");
+            TargetChange::AcceptsSender => {
+                tracing::info!(target_name = target, "the partner takes messages again")
             }
-            None => {}
+            _ => {}
         }
     }
 
     fn probed(&self, target: &str, failure: Option<&Answer>) {
         tracing::debug!(target_name = target, succeeded = failure.is_none(), "probed");
-        self.health.availability.probed(target, failure, self.now());
     }
 
     fn database_changed(&self, messages: u64) {
@@ -200,22 +202,6 @@ impl Observer for RelayObserver {
 
     fn stepped(&self, step: &StepTaken) {
         self.metrics.stepped(step);
-        for outage in self.health.availability.outages(self.clock.elapsed()) {
-            let text = match outage.is_held {
-                true => {
-                    "the bus is held after a restore; its messages wait until an operator runs `storybus restores resume`"
-                }
-                false => {
-                    "nothing gets through to this target; its messages are kept, and tried again until it works"
-                }
-            };
-            tracing::warn!(
-                target_name = outage.target,
-                since = outage.since,
-                detail = outage.why,
-                "{text}"
-            );
-        }
         if self.health.stepped() {
             tracing::info!("the outbox works again");
             *self.logged_at.lock().unwrap_or_else(PoisonError::into_inner) = None;

@@ -5,10 +5,14 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use futures::FutureExt as _;
-
 use storybus_client::resend::{KnownRestore, PublishReceipt};
+use storybus_client::retry::Limits;
 use storybus_protocol::rule;
 
+use super::Relay;
+use super::observer::Attempted;
+use super::policy::{self, Policy, Rounds, SoFar, Verdict};
+use super::target::{AnsweredAttempt, TargetFailure, TargetFailureKind};
 use crate::answer::{About, Answer, Left, Outcome, Retry};
 use crate::message::PayloadHash;
 use crate::outbox::evidence::NewEvidence;
@@ -22,12 +26,6 @@ use crate::outbox::{
 use crate::ports::fraction;
 use crate::transport::connection::is_gateway_failure;
 use crate::transport::{Attempt, Claimed, Delivery, Outgoing, Schedule, Transport};
-use storybus_client::retry::Limits;
-
-use super::Relay;
-use super::observer::Attempted;
-use super::pause::{TargetFailure, TargetFailureKind};
-use super::policy::{self, Policy, Rounds, SoFar, Verdict};
 
 /// How much longer than its time limit an attempt is waited for, before it is given up on.
 pub(super) const GRACE: Duration = Duration::from_secs(1);
@@ -51,6 +49,8 @@ pub(super) struct Made {
     pub(super) key: String,
     pub(super) bytes: u64,
     pub(super) settling: Settling,
+    /// `None`: no request was made.
+    pub(super) answered: Option<AnsweredAttempt>,
     /// What the partner said of this sender; `None`: nothing.
     pub(super) sender: Option<Standing>,
     /// It stays as it is, for whoever comes next.
@@ -95,9 +95,18 @@ impl Relay {
             key: claim.key.clone(),
             bytes: claim.body.len() as u64,
             settling,
+            answered: None,
             sender,
             kept,
             schedule,
+        };
+        let answered = |made, answer, more, delay| Made {
+            answered: Some(AnsweredAttempt {
+                answer,
+                is_retry: claim.attempts + more > 1,
+                delay,
+            }),
+            ..made
         };
         if claim
             .hash
@@ -163,7 +172,7 @@ impl Relay {
                     let answer = awaiting(status);
                     self.tell(&claim, more, &answer, began, Some(within));
                     let kept = settle(&claim, &self.owner, more, true, &answer, Verdict::Kept, policy);
-                    return made(
+                    let made = made(
                         Settling {
                             pause: millis(within),
                             ..kept
@@ -171,6 +180,7 @@ impl Relay {
                         Some(Standing::Good),
                         true,
                     );
+                    return answered(made, answer, more, Some(within));
                 }
             };
             left = left || answer.left == Left::Maybe;
@@ -254,7 +264,12 @@ impl Relay {
         }
         settling.image.turn.take_if(|_| releases_group);
         let sender = standing(&answer, began, policy, limits, transport);
-        made(settling, sender, verdict == Verdict::Kept)
+        answered(
+            made(settling, sender, verdict == Verdict::Kept),
+            answer,
+            more,
+            delay,
+        )
     }
 
     /// Whether the message is only rate limited: its target takes others. A large backlog may need longer than the patience.

@@ -11,13 +11,12 @@ pub(crate) mod attempt;
 mod drain;
 mod goal;
 mod observer;
-mod outage;
 mod pages;
-mod pause;
 mod policy;
 mod probe;
 mod resend;
 mod stale_saves;
+mod target;
 mod traffic;
 mod window;
 mod work;
@@ -31,6 +30,9 @@ use std::time::Duration;
 pub use goal::{Fate, Sent};
 pub use observer::{Attempted, Ended, Observer, ResendEvent, StepTaken, Unobserved};
 pub use policy::{OnNo, OnSender, Policy, Rounds, SoFar, Verdict};
+pub use target::{Outage, SenderRefusal, TargetChange, TargetCondition, Targets};
+
+use storybus_protocol::time::Millis;
 
 use crate::message::Target;
 use crate::outbox::{FAR, Outbox, OutboxError};
@@ -67,6 +69,8 @@ pub struct Relay {
     /// When it was made, by this process's clock.
     started: Duration,
     ends_when_empty: bool,
+    /// `None`: each run has its own.
+    targets: Option<Targets>,
 }
 
 impl fmt::Debug for Relay {
@@ -96,6 +100,7 @@ impl Relay {
             restore_check: RESTORE_CHECK,
             started: clock.elapsed(),
             ends_when_empty: false,
+            targets: None,
             clock,
             random,
             observer: Arc::new(Unobserved),
@@ -177,6 +182,14 @@ impl Relay {
         self
     }
 
+    /// Keeps what it learns of its targets here, where monitoring can read it, and where the relay that replaces
+    /// this one goes on. Each run begins without pauses.
+    #[must_use]
+    pub fn targets(mut self, targets: Targets) -> Self {
+        self.targets = Some(targets);
+        self
+    }
+
     /// The name under which it holds leases.
     #[must_use]
     pub fn owner(&self) -> &str {
@@ -225,6 +238,10 @@ impl Relay {
             .max(self.limits.max_delay)
             .max(self.lease_of_a_claim(transport));
         FAR.max(longest.saturating_mul(2))
+    }
+
+    fn wall_time(&self) -> Millis {
+        Millis(attempt::millis(self.clock.since_epoch()))
     }
 
     /// The time limit of an attempt.

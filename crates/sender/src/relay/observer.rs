@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use super::target::TargetChange;
 use crate::answer::Answer;
 use crate::outbox::{OutboxError, State};
 
@@ -25,6 +26,11 @@ pub trait Observer: Send + Sync {
     /// The partner refused the sender, or asked to wait: nothing is sent to it for so long.
     fn paused(&self, target: &str, pause: Duration) {
         let _ = (target, pause);
+    }
+
+    /// A target has gone down, refuses the sender, or is back.
+    fn target_changed(&self, target: &str, change: &TargetChange) {
+        let _ = (target, change);
     }
 
     /// A [probe](crate::transport::Transport::probe) has ended. Without a `failure`, the partner is back.

@@ -7,7 +7,6 @@ use futures::FutureExt as _;
 
 use super::Relay;
 use super::attempt::{doubt_pauses, millis};
-use super::pause::ProbeResult;
 use crate::answer::{About, Answer, Left, Outcome, Retry};
 use crate::outbox::{Filter, GatewayOutage, MAY_REPEAT, State};
 use crate::transport::Transport;
@@ -22,7 +21,7 @@ const RECENTLY_PARKED: usize = 1_000;
 #[derive(Debug)]
 pub(super) struct FinishedProbe {
     pub(super) target: String,
-    pub(super) result: ProbeResult,
+    pub(super) failure: Option<Answer>,
 }
 
 impl Relay {
@@ -45,12 +44,7 @@ impl Relay {
         self.observer.probed(target, result.as_ref().err());
         FinishedProbe {
             target: target.to_owned(),
-            result: match result {
-                Ok(()) => ProbeResult::Succeeded,
-                Err(answer) => ProbeResult::Failed {
-                    requested: answer.retry_after.unwrap_or_default(),
-                },
-            },
+            failure: result.err(),
         }
     }
 

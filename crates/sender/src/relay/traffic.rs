@@ -1,33 +1,39 @@
 //! A target as one relay sees it: what is under way, its window, and its pause.
 
+use std::sync::MutexGuard;
 use std::time::Duration;
 
 use super::pages::StoredPages;
-use super::pause::{TargetFailure, TargetFailureKind, TargetPause};
+use super::target::{SharedState, TargetFailure, TargetFailureKind, TargetState};
 use super::window::SendWindow;
 
 #[derive(Debug)]
 pub(super) struct Traffic {
     pub(super) under_way: usize,
     pub(super) bytes: u64,
-    pub(super) pause: TargetPause,
+    state: SharedState,
     pub(super) pages: StoredPages,
     window: SendWindow,
     dedupes: bool,
 }
 
 impl Traffic {
-    pub(super) fn new(most: usize, dedupes: bool) -> Self {
+    pub(super) fn new(most: usize, dedupes: bool, state: SharedState, began: Duration) -> Self {
+        state.lock().begin_run(began);
         let mut traffic = Self {
             under_way: 0,
             bytes: 0,
-            pause: TargetPause::default(),
+            state,
             pages: StoredPages::default(),
             window: SendWindow::new(most),
             dedupes,
         };
         traffic.rests();
         traffic
+    }
+
+    pub(super) fn state(&self) -> MutexGuard<'_, TargetState> {
+        self.state.lock()
     }
 
     /// Notes that nothing is under way. The partner may be failing by the time of the next message.
@@ -39,7 +45,7 @@ impl Traffic {
 
     /// Notes that it has taken a message, or said something final about it.
     pub(super) fn delivered(&mut self) {
-        self.pause.delivered();
+        self.state().pause.delivered();
         self.pages.delivered();
         self.window.widen();
     }
@@ -52,27 +58,31 @@ impl Traffic {
         now: Duration,
         fraction: f64,
     ) -> Option<Duration> {
+        let is_news = self.state().pause.is_news(failure);
         match failure.kind {
-            TargetFailureKind::Throttled | TargetFailureKind::GatewayThrottled
-                if self.pause.is_news(failure) =>
-            {
+            TargetFailureKind::Throttled | TargetFailureKind::GatewayThrottled if is_news => {
                 self.window.halve()
             }
             TargetFailureKind::Doubt | TargetFailureKind::GatewayDoubt => self.window.restart(),
             _ => {}
         }
-        self.pause.failed(id, failure, now, fraction)
+        self.state().pause.failed(id, failure, now, fraction)
     }
 
     /// How many attempts may be under way.
     pub(super) fn window(&self) -> usize {
         let size = self.window.size();
-        if self.pause.is_on_trial(size) { 1 } else { size }
+        if self.state().pause.is_on_trial(size) {
+            1
+        } else {
+            size
+        }
     }
 
     /// Whether the next message should be the one least like those that failed.
     pub(super) fn prefers_newest(&self) -> bool {
-        self.pause.is_on_trial(self.window.size()) && self.pause.may_be_caused_by_messages()
+        let pause = &self.state().pause;
+        pause.is_on_trial(self.window.size()) && pause.may_be_caused_by_messages()
     }
 }
 
@@ -83,6 +93,10 @@ mod tests {
 
     const SECOND: Duration = Duration::from_secs(1);
     const MOST: usize = 64;
+
+    fn new(dedupes: bool) -> Traffic {
+        Traffic::new(MOST, dedupes, SharedState::default(), Duration::ZERO)
+    }
 
     fn fails(
         traffic: &mut Traffic,
@@ -103,6 +117,10 @@ mod tests {
         fails(traffic, TargetFailureKind::Throttled, (began, now), requested).unwrap()
     }
 
+    fn paused_until(traffic: &Traffic, now: Duration) -> Option<Duration> {
+        traffic.state().pause.paused_until(now)
+    }
+
     fn takes(traffic: &mut Traffic, count: usize) {
         for _ in 0..count {
             traffic.delivered();
@@ -111,19 +129,19 @@ mod tests {
 
     #[test]
     fn a_target_that_asks_to_wait_gets_less_at_once_and_then_more_again() {
-        let mut traffic = Traffic::new(MOST, true);
-        assert_eq!((traffic.window(), traffic.pause.paused_until(SECOND)), (64, None));
+        let mut traffic = new(true);
+        assert_eq!((traffic.window(), paused_until(&traffic, SECOND)), (64, None));
         takes(&mut traffic, 10);
         // Of what was sent together, one answer after the other.
         for _ in 0..54 {
             assert_eq!(waits(&mut traffic, 1, 2, Some(SECOND)), SECOND);
         }
         assert_eq!(traffic.window(), 5, "half of what it took");
-        assert_eq!(traffic.pause.paused_until(SECOND * 2), Some(SECOND * 3));
-        assert_eq!(traffic.pause.paused_until(SECOND * 3), None);
+        assert_eq!(traffic.state().pause.paused_until(SECOND * 2), Some(SECOND * 3));
+        assert_eq!(traffic.state().pause.paused_until(SECOND * 3), None);
         // What was under way when it asked changes nothing about the pause.
         takes(&mut traffic, 1);
-        assert_eq!(traffic.pause.paused_until(SECOND * 2), Some(SECOND * 3));
+        assert_eq!(traffic.state().pause.paused_until(SECOND * 2), Some(SECOND * 3));
         takes(&mut traffic, 4);
         assert_eq!(traffic.window(), 6);
         takes(&mut traffic, 3_000);
@@ -132,7 +150,7 @@ mod tests {
 
     #[test]
     fn a_target_that_does_not_say_how_long_is_waited_for_ever_longer() {
-        let mut traffic = Traffic::new(MOST, true);
+        let mut traffic = new(true);
         let pauses = [10, 20, 30].map(|at| waits(&mut traffic, at, at, None).as_millis());
         assert_eq!(pauses, [500, 1_000, 2_000]);
         takes(&mut traffic, 1);
@@ -141,37 +159,34 @@ mod tests {
 
     #[test]
     fn waiting_ends_when_nothing_is_taken_for_too_long() {
-        let mut traffic = Traffic::new(MOST, true);
+        let mut traffic = new(true);
         waits(&mut traffic, 0, 1, Some(SECOND * 20));
-        assert!(!traffic.pause.is_given_up(SECOND * 2, SECOND * 30));
+        assert!(!traffic.state().pause.is_given_up(SECOND * 2, SECOND * 30));
         waits(&mut traffic, 21, 22, Some(SECOND * 20));
         assert!(
-            traffic.pause.is_given_up(SECOND * 23, SECOND * 30),
+            traffic.state().pause.is_given_up(SECOND * 23, SECOND * 30),
             "until 42, since 1"
         );
         assert!(
-            !traffic.pause.is_given_up(SECOND * 42, SECOND * 30),
+            !traffic.state().pause.is_given_up(SECOND * 42, SECOND * 30),
             "it may be tried again now"
         );
         takes(&mut traffic, 1);
         waits(&mut traffic, 43, 44, Some(SECOND * 20));
-        assert!(!traffic.pause.is_given_up(SECOND * 45, SECOND * 30));
+        assert!(!traffic.state().pause.is_given_up(SECOND * 45, SECOND * 30));
     }
 
     #[test]
     fn a_target_that_refuses_the_sender_gets_one_message_until_it_takes_something() {
-        let mut traffic = Traffic::new(MOST, true);
+        let mut traffic = new(true);
         let refused = TargetFailureKind::Refused;
         fails(&mut traffic, refused, (1, 1), Some(SECOND * 30));
         assert_eq!(
-            (traffic.pause.paused_until(SECOND), traffic.window()),
+            (paused_until(&traffic, SECOND), traffic.window()),
             (Some(SECOND * 31), 1)
         );
-        assert!(traffic.pause.is_given_up(SECOND, SECOND * 1_000));
-        assert_eq!(
-            (traffic.pause.paused_until(SECOND * 31), traffic.window()),
-            (None, 1)
-        );
+        assert!(traffic.state().pause.is_given_up(SECOND, SECOND * 1_000));
+        assert_eq!((paused_until(&traffic, SECOND * 31), traffic.window()), (None, 1));
         takes(&mut traffic, 1);
         assert_eq!(traffic.window(), MOST);
     }
@@ -182,7 +197,7 @@ mod tests {
             (TargetFailureKind::Doubt, 1),
             (TargetFailureKind::MessageFailed, 21),
         ] {
-            let mut traffic = Traffic::new(MOST, false);
+            let mut traffic = new(false);
             takes(&mut traffic, 20);
             fails(&mut traffic, kind, (1, 1), None);
             assert_eq!(traffic.window(), window, "{kind:?}");
@@ -191,7 +206,7 @@ mod tests {
 
     #[test]
     fn an_answer_between_failed_connections_shows_that_there_is_no_outage() {
-        let mut traffic = Traffic::new(MOST, true);
+        let mut traffic = new(true);
         let outage = TargetFailureKind::Outage {
             patience: SECOND * 100,
         };
@@ -207,7 +222,7 @@ mod tests {
 
     #[test]
     fn an_outage_pauses_from_the_fifth_message_until_the_patience_is_over() {
-        let mut traffic = Traffic::new(MOST, true);
+        let mut traffic = new(true);
         let outage = TargetFailureKind::Outage {
             patience: SECOND * 100,
         };
@@ -219,5 +234,17 @@ mod tests {
             [0, 0, 0, 0, 500, 1_000, 2_000, 4_000, 8_000, 15_000, 5_000, 0]
         );
         assert_eq!(traffic.window(), MOST);
+    }
+
+    #[test]
+    fn a_new_run_begins_without_the_pauses_of_the_one_that_it_replaces() {
+        let (state, refused) = (SharedState::default(), TargetFailureKind::Refused);
+        let mut earlier = Traffic::new(MOST, true, state.clone(), Duration::ZERO);
+        fails(&mut earlier, refused, (1, 1), Some(SECOND * 30));
+        let mut new = Traffic::new(MOST, true, state, SECOND * 5);
+        fails(&mut earlier, refused, (1, 6), Some(SECOND * 30));
+        assert_eq!(paused_until(&new, SECOND * 6), None);
+        fails(&mut new, refused, (6, 7), Some(SECOND * 30));
+        assert_eq!(paused_until(&new, SECOND * 7), Some(SECOND * 37));
     }
 }

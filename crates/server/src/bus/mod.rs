@@ -280,7 +280,7 @@ async fn prepare_after(
         .with_observer(Arc::new(observer))
         .with_test_endpoints(http.clone());
 
-    let is_new = (bus.as_host().operator_list(None, 1).await).is_ok_and(|page| page.entries.is_empty());
+    let is_new = (bus.registry().operator_list(None, 1).await).is_ok_and(|page| page.entries.is_empty());
     let mut first = FirstStart::open(&bus, options.data.join(FIRST_START)).map_err(StartError::Clients)?;
     let clients = first
         .with_ids_of(options.definitions.as_ref())
@@ -346,8 +346,9 @@ async fn prepare_after(
 async fn demo_ticket(bus: &Bus, credentials: &Credentials) -> Option<String> {
     let operator = bus
         .as_host()
-        .operator_get(&credentials.clients.operator.as_ref()?.client_id)
+        .operator(&credentials.clients.operator.as_ref()?.client_id)
         .await
+        .map(|found| found.operator())
         .ok()?;
     let credential = Credential::Secret(operator.secrets.first()?.id.clone());
     bus.ticket_create(&operator, Some(credential), Duration::from_secs(3600))

@@ -20,15 +20,12 @@ use serde::{Deserialize, Serialize};
 use storybus_core::Bus;
 use storybus_core::domain::connection::{Connection, MAX_SECRETS, Role};
 use storybus_core::domain::refusal::{Refusal, RefusalKind};
-use storybus_core::ops::admin::{
-    ConnectionPath, ConsumerMembers, Fixed, OperatorMembers, ProducerMembers, TenantMembers,
-};
-use storybus_protocol::rights::OperatorRole;
-use storybus_protocol::rule;
-
+use storybus_core::ops::admin::{ConsumerMembers, Fixed, OperatorMembers, ProducerMembers, TenantMembers};
 use storybus_definitions::{DEMO_CONSUMER, DEMO_PRODUCER, DEMO_WORKSPACE, Definitions, FIRST_OPERATOR, Kind};
 use storybus_host::credentials::{Client, Clients};
 use storybus_host::{private_file, text_file};
+use storybus_protocol::rights::{ManageBus, OperatorRole, ViewAccount, ViewQueue, ViewWorkspace};
+use storybus_protocol::rule;
 
 /// The system that the demo's producer speaks for.
 pub const DEMO_SYSTEM: &str = "demo-ncs";
@@ -142,15 +139,15 @@ impl FirstStart {
     /// The clients that are still there: operators may have deleted some since.
     async fn present(&self) -> Result<Clients> {
         let mut clients = self.note.clients.clone();
-        let is_there = |found: Result<Connection, Refusal>| match found {
-            Ok(_) => Ok(true),
+        let is_there = |found: Result<(), Refusal>| match found {
+            Ok(()) => Ok(true),
             Err(refusal) if refusal.kind == RefusalKind::NotFound => Ok(false),
             Err(refusal) => Err(said(refusal)),
         };
         if let Some(operator) = &clients.operator
-            && !is_there(self.bus.as_host().operator_get(&operator.client_id).await)?
+            && !is_there(self.bus.as_host().operator(&operator.client_id).await.map(drop))?
         {
-            let others = self.bus.as_host().operator_list(None, 1).await.map_err(said)?;
+            let others = self.bus.registry().operator_list(None, 1).await.map_err(said)?;
             clients.operator = others.entries.first().map(known);
         }
         let tenant = clients.tenant.clone().unwrap_or_default();
@@ -158,8 +155,9 @@ impl FirstStart {
             && !is_there(
                 self.bus
                     .as_host()
-                    .producer_get(&tenant, &producer.client_id)
-                    .await,
+                    .producer(&tenant, &producer.client_id, ViewWorkspace)
+                    .await
+                    .map(drop),
             )?
         {
             clients.producer = None;
@@ -168,8 +166,9 @@ impl FirstStart {
             && !is_there(
                 self.bus
                     .as_host()
-                    .consumer_get(&tenant, &consumer.client_id)
-                    .await,
+                    .queue(&tenant, &consumer.client_id, ViewQueue)
+                    .await
+                    .map(drop),
             )?
         {
             clients.consumer = None;
@@ -192,7 +191,7 @@ impl FirstStart {
         }
         let found = self
             .bus
-            .as_host()
+            .registry()
             .operator_list(None, 1)
             .await
             .map_err(said)?
@@ -211,7 +210,7 @@ impl FirstStart {
                 self.save()?;
                 match self
                     .bus
-                    .as_host()
+                    .registry()
                     .operator_bootstrap(FIRST_OPERATOR, self.fixed(Kind::Operator))
                     .await
                     .map_err(said)?
@@ -242,7 +241,12 @@ impl FirstStart {
             role: Some(OperatorRole::Admin.to_string()),
             ..OperatorMembers::default()
         };
-        let issued = self.bus.as_host().operator_create(&members).await.map_err(said)?;
+        let issued = self
+            .bus
+            .registry()
+            .operator_create(&members)
+            .await
+            .map_err(said)?;
         self.note.clients.operator = Some(with_secret(&issued.connection, issued.secret.secret));
         self.save()
     }
@@ -269,7 +273,7 @@ impl FirstStart {
                         };
                         let made = self
                             .bus
-                            .as_host()
+                            .registry()
                             .tenant_create_fixed(&members, self.fixed(Kind::Workspace))
                             .await
                             .map_err(said)?;
@@ -285,7 +289,10 @@ impl FirstStart {
             let found = self
                 .bus
                 .as_host()
-                .producer_list(&tenant, None, PAGE)
+                .workspace(&tenant, ViewWorkspace)
+                .await
+                .map_err(said)?
+                .producer_list(None, PAGE)
                 .await
                 .map_err(said)?
                 .entries;
@@ -299,7 +306,10 @@ impl FirstStart {
             let found = self
                 .bus
                 .as_host()
-                .consumer_list(&tenant, None, PAGE)
+                .workspace(&tenant, ViewWorkspace)
+                .await
+                .map_err(said)?
+                .consumer_list(None, PAGE)
                 .await
                 .map_err(said)?
                 .entries;
@@ -313,7 +323,10 @@ impl FirstStart {
                     let issued = self
                         .bus
                         .as_host()
-                        .consumer_create_fixed(&tenant, &members, self.fixed(Kind::Consumer))
+                        .workspace(&tenant, ManageBus)
+                        .await
+                        .map_err(said)?
+                        .consumer_create_fixed(&members, self.fixed(Kind::Consumer))
                         .await
                         .map_err(said)?;
                     with_secret(&issued.written.connection, issued.written.secret.secret)
@@ -329,6 +342,8 @@ impl FirstStart {
         let found = self
             .bus
             .as_host()
+            .whole_bus(ViewAccount)
+            .map_err(said)?
             .tenant_list(None, PAGE)
             .await
             .map_err(said)?
@@ -349,7 +364,10 @@ impl FirstStart {
         match self
             .bus
             .as_host()
-            .producer_create_fixed(tenant, &members, self.fixed(Kind::Producer))
+            .workspace(tenant, ManageBus)
+            .await
+            .map_err(said)?
+            .producer_create_fixed(&members, self.fixed(Kind::Producer))
             .await
         {
             Ok(issued) => Ok(with_secret(&issued.connection, issued.secret.secret)),
@@ -362,28 +380,26 @@ impl FirstStart {
 
     /// A new secret for a client whose first one was never handed out.
     async fn reissue(&self, connection: &Connection) -> Result<Client> {
-        let path = ConnectionPath {
-            kind: connection.kind(),
-            tenant: connection.workspace.as_ref().map(|w| w.as_str()),
-            id: connection.id.as_str(),
+        let (host, workspace) = (self.bus.as_host(), connection.workspace.as_ref());
+        let secrets = || {
+            host.secrets(
+                connection.kind(),
+                workspace.map_or("", |id| id.as_str()),
+                connection.id.as_str(),
+            )
         };
-        let mut live = connection.secrets.clone();
-        if live.len() >= MAX_SECRETS {
-            let oldest = live.remove(0);
-            self.bus
-                .as_host()
-                .secret_delete(&path, oldest.id.as_str())
-                .await
-                .map_err(said)?;
-        }
-        let new = self.bus.as_host().secret_create(&path).await.map_err(said)?;
-        for unseen in live {
-            self.bus
-                .as_host()
-                .secret_delete(&path, unseen.id.as_str())
-                .await
-                .map_err(said)?;
-        }
+        let replaced = async {
+            let mut live = connection.secrets.clone();
+            if live.len() >= MAX_SECRETS {
+                secrets().await?.secret_delete(Ok(live.remove(0).id)).await?;
+            }
+            let new = secrets().await?.secret_create().await?;
+            for unseen in live {
+                secrets().await?.secret_delete(Ok(unseen.id)).await?;
+            }
+            Ok(new)
+        };
+        let new = replaced.await.map_err(said)?;
         Ok(with_secret(connection, new.secret))
     }
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use storybus_core::Settings;
 use storybus_core::domain::time::Millis;
 use storybus_core::ops::token::TokenRequest;
+use storybus_protocol::rights::ManageWorkspace;
 use storybus_testkit::{FakeClock, Memory, SeededRandom};
 
 use super::*;
@@ -87,7 +88,10 @@ async fn a_demo_can_come_later_once() {
     // An operator takes the demo away: it does not come back.
     let tenant = demo.tenant.clone().unwrap();
     bus.as_host()
-        .producer_delete(&tenant, &demo.producer.unwrap().client_id)
+        .producer(&tenant, &demo.producer.unwrap().client_id, ManageWorkspace)
+        .await
+        .unwrap()
+        .producer_delete()
         .await
         .unwrap();
     let later = FirstStart::open(&bus, path)
@@ -118,10 +122,14 @@ async fn it_may_end_between_any_creation_and_its_note() {
             clients.operator = None;
             start.note.demo_begun = false;
             bus.as_host()
-                .producer_delete(
+                .producer(
                     made.tenant.as_deref().unwrap(),
                     &made.producer.clone().unwrap().client_id,
+                    ManageWorkspace,
                 )
+                .await
+                .unwrap()
+                .producer_delete()
                 .await
                 .unwrap();
         }
@@ -152,7 +160,7 @@ async fn it_may_end_between_any_creation_and_its_note() {
 async fn a_directory_of_somebody_else_s_is_left_alone() {
     let (bus, folder) = (bus(), tempfile::tempdir().unwrap());
     let theirs = bus
-        .as_host()
+        .registry()
         .operator_bootstrap("theirs", Default::default())
         .await
         .unwrap()
@@ -164,13 +172,19 @@ async fn a_directory_of_somebody_else_s_is_left_alone() {
         .unwrap();
     assert_eq!(clients.operator, Some(known(&theirs.connection)));
     assert_eq!(
-        bus.as_host().operator_list(None, 10).await.unwrap().entries.len(),
+        bus.registry()
+            .operator_list(None, 10)
+            .await
+            .unwrap()
+            .entries
+            .len(),
         1
     );
     assert_eq!(
         bus.as_host()
-            .operator_get(theirs.connection.id.as_str())
+            .operator(theirs.connection.id.as_str())
             .await
+            .map(|found| found.operator())
             .unwrap()
             .secrets
             .len(),
@@ -185,7 +199,7 @@ async fn a_taken_system_id_is_told() {
         name: Some("theirs".to_owned()),
         ..TenantMembers::default()
     };
-    let tenant = bus.as_host().tenant_create(&members).await.unwrap().id;
+    let tenant = bus.registry().tenant_create(&members).await.unwrap().id;
     let members = ProducerMembers {
         name: Some("theirs".to_owned()),
         system_ids: Some(vec![DEMO_SYSTEM.to_owned()]),
@@ -193,7 +207,10 @@ async fn a_taken_system_id_is_told() {
         ..ProducerMembers::default()
     };
     bus.as_host()
-        .producer_create(tenant.as_str(), &members)
+        .workspace(tenant.as_str(), ManageWorkspace)
+        .await
+        .unwrap()
+        .producer_create(&members)
         .await
         .unwrap();
     let mut start = FirstStart::open(&bus, folder.path().join("note.json")).unwrap();
@@ -208,7 +225,7 @@ async fn a_lost_secret_is_replaced_by_a_new_operator() {
     let mut first = FirstStart::open(&bus, path.clone()).unwrap();
     let lost = first.run(false, true).await.unwrap().operator;
     assert_eq!(
-        bus.as_host().operator_list(None, 9).await.unwrap().entries.len(),
+        bus.registry().operator_list(None, 9).await.unwrap().entries.len(),
         1,
         "one is enough"
     );

@@ -10,6 +10,7 @@ use storybus_core::domain::refusal::Refusal;
 use storybus_core::ops::Caller;
 use storybus_core::ports::queues::RETENTION;
 use storybus_protocol::id::ConnectionId;
+use storybus_protocol::rights::{ViewQueue, ViewWorkspace};
 
 use super::error::Error;
 use crate::consumers;
@@ -85,7 +86,12 @@ async fn by_id(bus: &Bus, id: &str) -> Result<Option<Caller>, Refusal> {
     let (Role::Consumer(_), Some(tenant)) = (&connection.role, &connection.workspace) else {
         return Ok(None);
     };
-    let workspace = bus.as_host().tenant_get(tenant.as_str()).await?;
+    let workspace = bus
+        .as_host()
+        .workspace(tenant.as_str(), ViewWorkspace)
+        .await?
+        .stored()
+        .clone();
     Ok(Some(Caller::new(workspace, connection)))
 }
 
@@ -107,7 +113,9 @@ pub(super) async fn attributes(bus: &Bus, caller: &Caller, wanted: Wanted) -> Re
     };
     let queue = bus
         .as_host()
-        .consumer_queue(workspace.id.as_str(), connection.id.as_str())
+        .queue(workspace.id.as_str(), connection.id.as_str(), ViewQueue)
+        .await?
+        .counts()
         .await?;
     let arn = |name: &str| format!("arn:aws:sqs:us-east-1:{ACCOUNT}:{PREFIX}{name}.fifo");
     let redrive =

@@ -12,6 +12,7 @@ use storybus_core::domain::time::Millis;
 use storybus_core::ops::jobs::{RedriveMembers, ReplayMembers};
 use storybus_lambda::ports::{OsRandom, WallClock};
 use storybus_protocol::id::JobId;
+use storybus_protocol::rights::{Redeliver, ViewJobs, ViewQueue};
 use storybus_tests::{Answer, Ended, Function, Plan, Stack, queue, rest};
 
 /// How many stories the messages are of.
@@ -83,7 +84,10 @@ impl Ground {
             .stack
             .bus
             .as_host()
-            .replay_start(tenant, consumer, members)
+            .queue(tenant, consumer, Redeliver)
+            .await
+            .unwrap()
+            .replay_start(members)
             .await;
         started.unwrap()
     }
@@ -94,7 +98,10 @@ impl Ground {
             .stack
             .bus
             .as_host()
-            .redrive_start(tenant, consumer, members)
+            .queue(tenant, consumer, Redeliver)
+            .await
+            .unwrap()
+            .redrive_start(members)
             .await;
         started.unwrap()
     }
@@ -104,7 +111,10 @@ impl Ground {
             .stack
             .bus
             .as_host()
-            .job_get(self.stack.workspace.as_str(), id.as_str())
+            .workspace(self.stack.workspace.as_str(), ViewJobs)
+            .await
+            .unwrap()
+            .job_get(id.as_str().parse())
             .await;
         got.unwrap()
     }
@@ -116,7 +126,10 @@ impl Ground {
             .stack
             .bus
             .as_host()
-            .consumer_queue(tenant, consumer)
+            .queue(tenant, consumer, ViewQueue)
+            .await
+            .unwrap()
+            .counts()
             .await
             .unwrap();
         queue.dead_lettered

@@ -94,12 +94,12 @@ impl World {
         };
         let bus = Bus::new(ports, Settings::default());
         let issued = run(bus
-            .as_host()
+            .registry()
             .operator_bootstrap("first operator", Default::default()))
         .expect("bootstrap")
         .expect("the first operator");
         assert_eq!(
-            run(bus.as_host().operator_bootstrap("again", Default::default())),
+            run(bus.registry().operator_bootstrap("again", Default::default())),
             Ok(None)
         );
         let nobody = Who {

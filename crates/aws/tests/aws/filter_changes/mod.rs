@@ -23,6 +23,7 @@ use storybus_core::ports::Queues;
 use storybus_core::ports::queues::Receive;
 use storybus_core::{Bus, Settings};
 use storybus_protocol::id::MessageId;
+use storybus_protocol::rights::ControlQueue;
 use storybus_testkit::suite::sample;
 use storybus_testkit::{FakeClock, PlainHasher};
 
@@ -102,7 +103,13 @@ impl Newsroom {
             ..ConsumerMembers::default()
         };
         let operator = self.bus.as_host();
-        operator.consumer_update("w1", id, &members).await.unwrap();
+        operator
+            .queue("w1", id, ControlQueue)
+            .await
+            .unwrap()
+            .consumer_update(&members)
+            .await
+            .unwrap();
     }
 
     async fn set_desks(&self, id: &str, desks: &[&str]) {
@@ -111,7 +118,13 @@ impl Newsroom {
             ..ConsumerMembers::default()
         };
         let operator = self.bus.as_host();
-        operator.consumer_update("w1", id, &members).await.unwrap();
+        operator
+            .queue("w1", id, ControlQueue)
+            .await
+            .unwrap()
+            .consumer_update(&members)
+            .await
+            .unwrap();
     }
 
     /// Makes SNS apply the filters that the consumers had this many changes ago.

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use storybus_core::ops::jobs::ReplayMembers;
+use storybus_protocol::rights::{ControlQueue, Redeliver};
 
 use super::Newsroom;
 use crate::engine::wall;
@@ -12,7 +13,14 @@ pub(super) const PURGE_LASTS: Duration = Duration::from_secs(3600);
 
 impl Newsroom {
     pub(super) async fn purge(&self, consumer: &str) {
-        self.bus.as_host().consumer_purge("w1", consumer).await.unwrap();
+        self.bus
+            .as_host()
+            .queue("w1", consumer, ControlQueue)
+            .await
+            .unwrap()
+            .purge()
+            .await
+            .unwrap();
     }
 
     /// Takes one step of each job. Returns `false` if there is none.
@@ -58,7 +66,13 @@ async fn jobs_wait_for_the_purge_of_their_own_queue_only() {
         ..ReplayMembers::default()
     };
     for consumer in ["cpurged", "cother"] {
-        operator.replay_start("w1", consumer, &latest).await.unwrap();
+        operator
+            .queue("w1", consumer, Redeliver)
+            .await
+            .unwrap()
+            .replay_start(&latest)
+            .await
+            .unwrap();
     }
     newsroom.clock.advance(PURGE_LASTS / 2);
     for _ in 0..5 {

@@ -15,6 +15,7 @@ use storybus_core::ports::topic::PublishError;
 use storybus_core::ports::workspaces::RegistryError;
 use storybus_core::ports::{Connections as _, StoreError, Topic as _};
 use storybus_core::{Bus, Settings};
+use storybus_protocol::rights::ControlQueue;
 use storybus_testkit::PlainHasher;
 use storybus_testkit::simulation::by_length;
 use storybus_testkit::suite::sample::{self, Letter};
@@ -333,7 +334,13 @@ async fn naming_the_same_reader_again_writes_the_policy() {
     let (config, sqs) = (world.aws.config(), aws_sdk_sqs::Client::new(&engine::shared()));
     let url = config.queue_url(&config.queue_name(&world.consumer("1").id));
     for round in 0..3 {
-        bus.as_host().consumer_update("w1", "c1", &members).await.unwrap();
+        bus.as_host()
+            .queue("w1", "c1", ControlQueue)
+            .await
+            .unwrap()
+            .consumer_update(&members)
+            .await
+            .unwrap();
         let get = sqs.get_queue_attributes().queue_url(&url).attribute_names(Policy);
         let policy = &get.send().await.unwrap().attributes.unwrap()[&Policy];
         assert!(policy.contains(READER), "{round}: {policy}");

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use aws_sdk_sqs::types::QueueAttributeName::RedrivePolicy;
 use serde_json::{Value, json};
 use storybus_core::{Bus, Settings};
+use storybus_protocol::rights::ControlQueue;
 use storybus_testkit::PlainHasher;
 
 use super::{World, engine};
@@ -34,7 +35,13 @@ async fn the_queue_of_a_push_consumer_has_no_limit_of_receives() {
         (json!({"push_url": null}), None),
     ] {
         let members = serde_json::from_value(change).unwrap();
-        bus.as_host().consumer_update("w1", "c1", &members).await.unwrap();
+        bus.as_host()
+            .queue("w1", "c1", ControlQueue)
+            .await
+            .unwrap()
+            .consumer_update(&members)
+            .await
+            .unwrap();
         let get = sqs
             .get_queue_attributes()
             .queue_url(&url)

@@ -6,15 +6,15 @@ use anyhow::{Context, anyhow};
 use storybus_core::domain::refusal::Refusal;
 use storybus_core::ops::admin::{Issued, OperatorMembers};
 use storybus_core::{Bus, Settings};
+use storybus_host::credentials::{self, Client, Clients, Credentials};
+use storybus_host::private_file;
 use storybus_protocol::rights::OperatorRole;
+use storybus_server::ports::{Argon2Hasher, OsRandom, SystemClock};
 
 use super::say;
 use super::stack::Stack;
 use crate::aws::DeployCheckArgs;
 use crate::exit::Failure;
-use storybus_host::credentials::{self, Client, Clients, Credentials};
-use storybus_host::private_file;
-use storybus_server::ports::{Argon2Hasher, OsRandom, SystemClock};
 
 const FIRST: &str = "first operator";
 const NEW: &str = "operator made with --new-operator";
@@ -64,7 +64,7 @@ pub(super) async fn of(stack: &Stack, args: &DeployCheckArgs) -> Result<Client, 
     private_file::check(file)
         .with_context(|| format!("cannot write {}", file.display()))
         .map_err(Failure::unusable)?;
-    let first = bus.as_host().operator_bootstrap(FIRST, Default::default()).await;
+    let first = bus.registry().operator_bootstrap(FIRST, Default::default()).await;
     let Issued { connection, secret } = match first.map_err(refused)? {
         Some(first) => first,
         None if args.new_operator => {
@@ -73,7 +73,7 @@ pub(super) async fn of(stack: &Stack, args: &DeployCheckArgs) -> Result<Client, 
                 role: Some(OperatorRole::Admin.to_string()),
                 ..OperatorMembers::default()
             };
-            bus.as_host().operator_create(&members).await.map_err(refused)?
+            bus.registry().operator_create(&members).await.map_err(refused)?
         }
         None => {
             return Err(Failure::unusable(format!(

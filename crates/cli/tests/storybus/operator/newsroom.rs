@@ -110,7 +110,7 @@ impl Newsroom {
             Arc::new(SeededRandom::new(7)),
         );
         let bus = Bus::new(ports, Settings::default());
-        let first = run(bus.as_host().operator_bootstrap("Ada", Default::default()))
+        let first = run(bus.registry().operator_bootstrap("Ada", Default::default()))
             .unwrap()
             .unwrap();
         let console = Console::new(bus.clone(), None);

@@ -21,6 +21,7 @@ use storybus_core::domain::time::Millis;
 use storybus_inspect::history::{Activity, ActivityQuery, StoryEvent, StoryHistory};
 use storybus_protocol::admin::{RefusedSnapshot, StoryStatus, WITHOUT_RETRY_NOTE};
 use storybus_protocol::id::{ConnectionId, MessageId};
+use storybus_protocol::rights::{ReadStory, ViewActivity, ViewWorkspace};
 use storybus_protocol::rule;
 
 use self::changes::Changes;
@@ -170,12 +171,16 @@ async fn refusals(v: &Visit, history: &StoryHistory) -> Result<(Vec<Activity>, b
         limit: REFUSALS,
         ..ActivityQuery::default()
     };
-    let found = v.inspector.activity_list(v.tenant(), &query).await?;
+    let found = v.views(ViewActivity).await?.activity_list(&query).await?;
     Ok((found.entries, found.next.is_some()))
 }
 
 pub(crate) async fn show(v: &Visit) -> Answer {
-    let history = v.inspector.story_in_full(v.tenant(), v.id(), v.cursor()).await;
+    let history = v
+        .views(ViewWorkspace)
+        .await?
+        .story_in_full(v.id(), v.cursor())
+        .await;
     let history = &history.map_err(|mut refusal| {
         for unknown in refusal
             .violations
@@ -189,7 +194,7 @@ pub(crate) async fn show(v: &Visit) -> Answer {
     let (refused, more_refusals) = refusals(v, history).await?;
     let mut last = None;
     if v.may_read() {
-        last = match v.principal.snapshot(v.tenant(), v.id()).await {
+        last = match v.workspace(ReadStory).await?.snapshot(v.id()).await {
             Err(refusal) if refusal.kind == RefusalKind::NotFound => None,
             found => Some(found?),
         };
@@ -199,7 +204,7 @@ pub(crate) async fn show(v: &Visit) -> Answer {
     let payloads: Vec<_> = events.iter().map(|event| payload(event.body.as_ref())).collect();
     let is_first_page = v.cursor().is_none();
     let status = if is_first_page {
-        v.inspector.story_status(v.tenant(), v.id()).await?
+        v.views(ViewWorkspace).await?.story_status(v.id()).await?
     } else {
         StoryStatus::default()
     };

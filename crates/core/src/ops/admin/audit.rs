@@ -4,13 +4,14 @@ use std::collections::{BTreeSet, HashMap};
 
 use futures::future::join_all;
 use storybus_protocol::rights::OperatorRole::Admin;
+use storybus_protocol::rights::{AuditBus, ReadMessage};
 
 use super::Actor;
 use crate::bus::Bus;
-use crate::domain::grants::Grants;
 use crate::domain::refusal::Refusal;
 use crate::domain::time::Millis;
 use crate::ops::refused_by_store;
+use crate::ops::rights::{BusHandle, Principal, WorkspaceHandle};
 use crate::ops::scan::Scan;
 use crate::ops::search::Words;
 use crate::ports::audit::{AuditCursor, AuditEntry};
@@ -97,65 +98,6 @@ impl Bus {
         name.unwrap_or_default()
     }
 
-    /// Like [`audit_list`](Self::audit_list), limited to the workspaces of which the person is an admin,
-    /// and to entries that have all words of `search`: in the action, the values, or the ids and names of
-    /// the actor and the subject. A page may be short and still have a `next`.
-    /// `time` writes a time as the person reads it.
-    ///
-    /// # Errors
-    ///
-    /// The same.
-    pub(crate) async fn audit_search(
-        &self,
-        grants: &Grants,
-        search: &str,
-        time: &(dyn Fn(Millis) -> String + Sync),
-        before: Option<&str>,
-        limit: usize,
-    ) -> Result<AuditPage, Refusal> {
-        let (sees_all, words) = (grants.role_in_all() == Some(Admin), Words::of(search));
-        if sees_all && words.is_empty() {
-            return self.audit_list(before, limit).await;
-        }
-        let is_visible = |entry: &AuditEntry| {
-            let workspace = entry.subject.first().filter(|id| id.starts_with('w'));
-            sees_all || workspace.is_some_and(|id| grants.role_in(id) == Some(Admin))
-        };
-        let mut names = HashMap::new();
-        let mut found = AuditPage {
-            entries: Vec::new(),
-            next: before.map(str::to_owned),
-        };
-        let (mut scan, mut bytes) = (Scan::begin(&*self.ports.clock), 0);
-        loop {
-            let count = CHUNK.min(limit - found.entries.len());
-            let mut page = self.audit_list(found.next.as_deref(), count).await?;
-            page.entries.retain(is_visible);
-            if !words.is_empty() {
-                let ids = page
-                    .entries
-                    .iter()
-                    .flat_map(ids)
-                    .filter(|id| !names.contains_key(*id));
-                let new: BTreeSet<String> = ids.cloned().collect();
-                let read: Vec<_> = new.iter().map(|id| self.name_of(id)).collect();
-                let read = join_all(read).await;
-                names.extend(new.into_iter().zip(read));
-                page.entries
-                    .retain(|entry| has_words(entry, &words, &names, time(entry.at)));
-            }
-            for entry in page.entries {
-                bytes += weight(&entry);
-                found.entries.push(entry);
-            }
-            found.next = page.next;
-            let full = found.entries.len() >= limit || bytes >= PAGE_BYTES;
-            if found.next.is_none() || full || !scan.continues_after(count) {
-                return Ok(found);
-            }
-        }
-    }
-
     /// Up to `limit` entries older than the cursor `before`.
     ///
     /// # Errors
@@ -187,5 +129,72 @@ impl Bus {
             entries,
             next: next.map(|cursor| cursor.0),
         })
+    }
+}
+
+impl BusHandle<AuditBus> {
+    /// Up to `limit` entries older than the cursor `before`, limited to the workspaces of which the person is an admin,
+    /// and to entries that have all words of `search`: in the action, the values, or the ids and names of
+    /// the actor and the subject. A page may be short and still have a `next`.
+    /// `time` writes a time as the person reads it.
+    pub async fn audit_search(
+        &self,
+        search: &str,
+        time: &(dyn Fn(Millis) -> String + Sync),
+        before: Option<&str>,
+        limit: usize,
+    ) -> Result<AuditPage, Refusal> {
+        let Principal { bus, .. } = &self.caller;
+        let grants = self.caller.grants()?;
+        let (sees_all, words) = (grants.role_in_all() == Some(Admin), Words::of(search));
+        if sees_all && words.is_empty() {
+            return bus.audit_list(before, limit).await;
+        }
+        let is_visible = |entry: &AuditEntry| {
+            let workspace = entry.subject.first().filter(|id| id.starts_with('w'));
+            sees_all || workspace.is_some_and(|id| grants.role_in(id) == Some(Admin))
+        };
+        let mut names = HashMap::new();
+        let mut found = AuditPage {
+            entries: Vec::new(),
+            next: before.map(str::to_owned),
+        };
+        let (mut scan, mut bytes) = (Scan::begin(&*bus.ports.clock), 0);
+        loop {
+            let count = CHUNK.min(limit - found.entries.len());
+            let mut page = bus.audit_list(found.next.as_deref(), count).await?;
+            page.entries.retain(is_visible);
+            if !words.is_empty() {
+                let ids = page
+                    .entries
+                    .iter()
+                    .flat_map(ids)
+                    .filter(|id| !names.contains_key(*id));
+                let new: BTreeSet<String> = ids.cloned().collect();
+                let read: Vec<_> = new.iter().map(|id| bus.name_of(id)).collect();
+                let read = join_all(read).await;
+                names.extend(new.into_iter().zip(read));
+                page.entries
+                    .retain(|entry| has_words(entry, &words, &names, time(entry.at)));
+            }
+            for entry in page.entries {
+                bytes += weight(&entry);
+                found.entries.push(entry);
+            }
+            found.next = page.next;
+            let full = found.entries.len() >= limit || bytes >= PAGE_BYTES;
+            if found.next.is_none() || full || !scan.continues_after(count) {
+                return Ok(found);
+            }
+        }
+    }
+}
+
+impl WorkspaceHandle<ReadMessage> {
+    /// Records that messages leave the bus. Call it before they do. `id` is that of the message or the consumer.
+    pub async fn audit_download(&self, what: &str, id: &str, count: usize) -> Result<(), Refusal> {
+        let Principal { bus, actor, .. } = &self.caller;
+        bus.audit_download(actor, what, &[self.id().as_str(), id], count)
+            .await
     }
 }

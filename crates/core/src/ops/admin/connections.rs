@@ -5,6 +5,7 @@ use std::fmt;
 use serde_json::{Map, Value};
 use storybus_protocol::admin;
 use storybus_protocol::id::{ConnectionId, ConnectionKind, SecretId, WorkspaceId};
+use storybus_protocol::rights::ViewWorkspace;
 use storybus_protocol::rule;
 
 use super::ids::prefix;
@@ -17,19 +18,9 @@ use crate::domain::connection::{Connection, Role};
 use crate::domain::refusal::{Refusal, RefusalKind};
 use crate::domain::time::Millis;
 use crate::ops::refused_by_store;
+use crate::ops::rights::WorkspaceHandle;
 use crate::ports::BusEvent;
 use crate::ports::workspaces::RegistryError;
-
-/// Which connection: as a path of the operator API names it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct ConnectionPath<'a> {
-    /// What it must be.
-    pub kind: ConnectionKind,
-    /// Its workspace; `None` for operators.
-    pub tenant: Option<&'a str>,
-    /// Its id.
-    pub id: &'a str,
-}
 
 /// A secret that was made now: the only time it is seen.
 #[derive(Clone, PartialEq, Eq)]
@@ -123,29 +114,20 @@ pub(super) fn last_operator(written: &Connection) -> Refusal {
 }
 
 impl Bus {
-    /// The workspace that a path names, if it names one.
-    async fn workspace_of(&self, tenant: Option<&str>) -> Result<Option<WorkspaceId>, Refusal> {
-        match tenant {
-            Some(tenant) => Ok(Some(self.tenant_get(tenant).await?.id)),
-            None => Ok(None),
-        }
-    }
-
     /// Adds a connection with its first secret.
     pub(super) async fn connection_create(
         &self,
         actor: &Actor,
-        tenant: Option<&str>,
+        workspace: Option<&WorkspaceId>,
         name: &str,
         role: &Role,
         details: Value,
         fixed: Fixed<'_>,
     ) -> Result<Issued, Refusal> {
-        let workspace = self.workspace_of(tenant).await?;
         let (secret, new) = self.secret_make(fixed.secret).await?;
         let mut connection = Connection {
             id: self.id_or_fresh(fixed, prefix(kind_of(role)))?,
-            workspace,
+            workspace: workspace.cloned(),
             name: name.to_owned(),
             disabled: false,
             times_disabled: 0,
@@ -177,50 +159,49 @@ impl Bus {
         Err(overtaken())
     }
 
-    /// The connection that a path names.
-    pub(super) async fn connection_find(&self, path: &ConnectionPath<'_>) -> Result<Connection, Refusal> {
-        let workspace = self.workspace_of(path.tenant).await?;
-        let id: ConnectionId = path.id.parse().map_err(|_| not_found(path.kind))?;
-        let found = self
-            .ports
-            .connections
-            .get(&id)
-            .await
-            .map_err(|e| refused_by_store("connection_find", &e))?;
+    /// The client of this kind with this id. Operators have no workspace.
+    pub(crate) async fn connection_find(
+        &self,
+        workspace: Option<&WorkspaceId>,
+        kind: ConnectionKind,
+        id: &str,
+    ) -> Result<Connection, Refusal> {
+        let id: ConnectionId = id.parse().map_err(|_| not_found(kind))?;
+        let found = self.ports.connections.get(&id).await;
         found
-            .filter(|c| c.kind() == path.kind && c.workspace == workspace)
-            .ok_or_else(|| not_found(path.kind))
+            .map_err(|e| refused_by_store("connection_find", &e))?
+            .filter(|c| c.kind() == kind && c.workspace.as_ref() == workspace)
+            .ok_or_else(|| not_found(kind))
     }
 
     /// Up to `limit` connections of a kind behind the id `after`.
-    pub(super) async fn connection_list(
+    pub(crate) async fn connection_list(
         &self,
         kind: ConnectionKind,
-        tenant: Option<&str>,
+        workspace: Option<&WorkspaceId>,
         from: Option<&str>,
         limit: usize,
     ) -> Result<Page<Connection>, Refusal> {
         let from: Option<ConnectionId> = after(from)?;
-        let workspace = self.workspace_of(tenant).await?;
         let found = self
             .ports
             .connections
-            .list(workspace.as_ref(), kind, from.as_ref(), limit.saturating_add(1))
+            .list(workspace, kind, from.as_ref(), limit.saturating_add(1))
             .await;
         let found = found.map_err(|e| refused_by_store("connection_list", &e))?;
         Ok(Page::of(found, limit, |c| c.id.to_string()))
     }
 
-    /// Reads, changes and writes, again when somebody else was faster. A change that changes nothing writes nothing.
+    /// Changes and writes a client, again when somebody else was faster. A change that changes nothing writes nothing.
     pub(super) async fn connection_change(
         &self,
         actor: &Actor,
-        path: &ConnectionPath<'_>,
+        client: &Connection,
         write: &Write,
         change: impl Fn(&mut Connection) -> Result<(), Refusal>,
     ) -> Result<Connection, Refusal> {
+        let mut read = client.clone();
         for _ in 0..MAX_ATTEMPTS {
-            let read = self.connection_find(path).await?;
             actor.check_version(read.version)?;
             let mut changed = read.clone();
             change(&mut changed)?;
@@ -239,7 +220,11 @@ impl Bus {
             self.notify(BusEvent::ConnectionWritten(&changed.id));
             match written {
                 Ok(()) => return Ok(changed),
-                Err(RegistryError::Changed) => {}
+                Err(RegistryError::Changed) => {
+                    read = self
+                        .connection_find(client.workspace.as_ref(), client.kind(), client.id.as_str())
+                        .await?;
+                }
                 Err(error) => return Err(refused_connection("connection_change", &changed, &error)),
             }
         }
@@ -250,15 +235,14 @@ impl Bus {
     pub(super) async fn connection_delete(
         &self,
         actor: &Actor,
-        path: &ConnectionPath<'_>,
+        connection: &Connection,
     ) -> Result<(), Refusal> {
-        let connection = self.connection_find(path).await?;
-        let action = format!("{}.delete", noun(path.kind));
-        let mut entry = self.audit_entry(actor, &action, subject(&connection), serde_json::json!({}));
-        entry.previous = previous(settings_of(&connection)?, &Map::new());
+        let action = format!("{}.delete", noun(connection.kind()));
+        let mut entry = self.audit_entry(actor, &action, subject(connection), serde_json::json!({}));
+        entry.previous = previous(settings_of(connection)?, &Map::new());
         let deleted = self.ports.connections.delete(&connection.id, &entry).await;
         self.notify(BusEvent::ConnectionWritten(&connection.id));
-        deleted.map_err(|e| refused_connection("connection_delete", &connection, &e))
+        deleted.map_err(|e| refused_connection("connection_delete", connection, &e))
     }
 }
 
@@ -277,5 +261,39 @@ fn kind_of(role: &Role) -> ConnectionKind {
         Role::Producer(_) => ConnectionKind::Producer,
         Role::Consumer(_) => ConnectionKind::Consumer,
         Role::Operator(_) => ConnectionKind::Operator,
+    }
+}
+
+impl WorkspaceHandle<ViewWorkspace> {
+    /// Up to `limit` producers after the id `after`.
+    pub async fn producer_list(
+        &self,
+        after: Option<&str>,
+        limit: usize,
+    ) -> Result<Page<Connection>, Refusal> {
+        self.clients(ConnectionKind::Producer, after, limit).await
+    }
+
+    /// Up to `limit` consumers after the id `after`.
+    pub async fn consumer_list(
+        &self,
+        after: Option<&str>,
+        limit: usize,
+    ) -> Result<Page<Connection>, Refusal> {
+        self.clients(ConnectionKind::Consumer, after, limit).await
+    }
+
+    async fn clients(
+        &self,
+        kind: ConnectionKind,
+        after: Option<&str>,
+        limit: usize,
+    ) -> Result<Page<Connection>, Refusal> {
+        let page = self
+            .caller
+            .bus
+            .connection_list(kind, Some(self.id()), after, limit)
+            .await?;
+        Ok(page.map(|client| self.caller.redacted(client)))
     }
 }

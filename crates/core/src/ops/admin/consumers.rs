@@ -2,13 +2,13 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use storybus_protocol::id::ConnectionKind;
+use storybus_protocol::rights::{Action, ControlQueue, ManageBus, ManageWorkspace};
 use storybus_protocol::{Violation, admin};
 
-use super::connections::{ConnectionPath, Issued, Write};
+use super::connections::{Issued, Write};
 use super::{
-    Actor, ConsumerMembers, Fixed, Limits, Members, Page, Purpose, Warning, details, limits, push_settings,
-    refuse_faults, warnings,
+    ConsumerMembers, Fixed, Limits, Members, Purpose, Warning, details, limits, push_settings, refuse_faults,
+    warnings,
 };
 use crate::bus::Bus;
 use crate::domain::connection::{Connection, Consumer, Pause, Role};
@@ -17,6 +17,7 @@ use crate::domain::networks::Networks;
 use crate::domain::push_header::PushHeader;
 use crate::domain::refusal::Refusal;
 use crate::domain::time::Millis;
+use crate::ops::rights::{Principal, QueueHandle, WorkspaceHandle};
 use crate::ports::queues::MAX_VISIBILITY;
 
 /// The largest `max_receives`.
@@ -245,52 +246,67 @@ fn in_range(number: Option<i64>, default: u32) -> u32 {
     number.and_then(|n| u32::try_from(n).ok()).unwrap_or(default)
 }
 
-pub(super) fn path<'a>(tenant: &'a str, id: &'a str) -> ConnectionPath<'a> {
-    ConnectionPath {
-        kind: ConnectionKind::Consumer,
-        tenant: Some(tenant),
-        id,
+/// The right that a change of a consumer needs. Pausing and resuming need a weaker one than the others.
+#[must_use]
+pub fn right_to_change(members: &ConsumerMembers) -> Action {
+    let only_pauses = ConsumerMembers {
+        paused: members.paused,
+        ..ConsumerMembers::default()
+    };
+    if *members == only_pauses {
+        Action::ControlQueue
+    } else {
+        Action::ManageWorkspace
     }
 }
 
 impl Bus {
+    /// When a filter that was written just now has settled, if that takes time.
+    fn filter_settled_by(&self) -> Option<Millis> {
+        let span = self.ports.capabilities.filter_settles_in;
+        (!span.is_zero()).then(|| self.ports.clock.now().plus(span))
+    }
+}
+
+impl WorkspaceHandle<ManageWorkspace> {
     /// Makes a consumer with its queue and its first secret. Every message that is accepted from when this came back goes
     /// to it if its filter matches.
     ///
     /// # Errors
     ///
-    /// `400 request.invalid`, `404 tenant.not_found`, `409 consumer.limit`.
-    pub(crate) async fn consumer_create(
-        &self,
-        actor: &Actor,
-        tenant: &str,
-        members: &ConsumerMembers,
-    ) -> Result<Settling<Issued>, Refusal> {
-        self.consumer_create_fixed(actor, tenant, members, Fixed::default())
-            .await
+    /// `400 request.invalid`, `409 consumer.limit`.
+    pub async fn consumer_create(&self, members: &ConsumerMembers) -> Result<Settling<Issued>, Refusal> {
+        self.add_consumer(members, Fixed::default()).await
     }
+}
 
-    /// The same, with an id or a secret that the caller chooses.
-    ///
-    /// # Errors
-    ///
-    /// The same.
-    pub(crate) async fn consumer_create_fixed(
+impl WorkspaceHandle<ManageBus> {
+    /// Makes a consumer with an id or a secret that the caller chooses.
+    pub async fn consumer_create_fixed(
         &self,
-        actor: &Actor,
-        tenant: &str,
         members: &ConsumerMembers,
         fixed: Fixed<'_>,
     ) -> Result<Settling<Issued>, Refusal> {
-        self.check_members(members, Purpose::Create)?;
+        self.add_consumer(members, fixed).await
+    }
+}
+
+impl<R> WorkspaceHandle<R> {
+    async fn add_consumer(
+        &self,
+        members: &ConsumerMembers,
+        fixed: Fixed<'_>,
+    ) -> Result<Settling<Issued>, Refusal> {
+        let Principal { bus, actor, .. } = &self.caller;
+        bus.check_members(members, Purpose::Create)?;
         let mut consumer = Consumer::default();
         apply(members, &mut consumer);
-        self.set_push(&mut consumer, members, 1)?;
+        bus.set_push(&mut consumer, members, 1)?;
         let name = members.name.clone().unwrap_or_default();
-        let issued = self
+        let issued = bus
             .connection_create(
                 actor,
-                Some(tenant),
+                Some(self.id()),
                 &name,
                 &Role::Consumer(consumer),
                 details(members),
@@ -299,54 +315,23 @@ impl Bus {
             .await?;
         Ok(Settling {
             written: issued,
-            settled_by: self.filter_settled_by(),
+            settled_by: bus.filter_settled_by(),
         })
     }
+}
 
-    /// When a filter that was written just now has settled, if that takes time.
-    fn filter_settled_by(&self) -> Option<Millis> {
-        let span = self.ports.capabilities.filter_settles_in;
-        (!span.is_zero()).then(|| self.ports.clock.now().plus(span))
-    }
-
-    /// One consumer.
-    ///
-    /// # Errors
-    ///
-    /// `404 tenant.not_found`, `404 consumer.not_found`.
-    pub(crate) async fn consumer_get(&self, tenant: &str, id: &str) -> Result<Connection, Refusal> {
-        self.connection_find(&path(tenant, id)).await
-    }
-
-    /// Up to `limit` consumers of a workspace behind the id `after`.
-    ///
-    /// # Errors
-    ///
-    /// `400 request.invalid` when `after` is not an id; `404 tenant.not_found`.
-    pub(crate) async fn consumer_list(
-        &self,
-        tenant: &str,
-        after: Option<&str>,
-        limit: usize,
-    ) -> Result<Page<Connection>, Refusal> {
-        self.connection_list(ConnectionKind::Consumer, Some(tenant), after, limit)
-            .await
-    }
-
+impl QueueHandle<ControlQueue> {
     /// Changes a consumer; what is not given stays, a list that is given replaces the former. A change that changes
-    /// nothing writes nothing. A filter holds for what is accepted from then on.
+    /// nothing writes nothing. A filter holds for what is accepted from then on. It needs [`right_to_change`].
     ///
     /// # Errors
     ///
-    /// `400 request.invalid`, `404 tenant.not_found`, `404 consumer.not_found`.
-    pub(crate) async fn consumer_update(
-        &self,
-        actor: &Actor,
-        tenant: &str,
-        id: &str,
-        members: &ConsumerMembers,
-    ) -> Result<Settling<Connection>, Refusal> {
-        self.check_members(members, Purpose::Change)?;
+    /// `400 request.invalid`.
+    pub async fn consumer_update(&self, members: &ConsumerMembers) -> Result<Settling<Connection>, Refusal> {
+        let Principal { bus, actor, .. } = &self.caller;
+        self.caller
+            .authorize(right_to_change(members), self.key.workspace.as_str(), "")?;
+        bus.check_members(members, Purpose::Change)?;
         let write = Write {
             action: "consumer.update".to_owned(),
             part: None,
@@ -356,17 +341,17 @@ impl Bus {
         if members.paused == Some(true) {
             let by = match &actor.person {
                 Some(person) => person.clone(),
-                None => self.name_of(&actor.id).await,
+                None => bus.name_of(&actor.id).await,
             };
             pause = Some(Box::new(Pause {
                 by: if by.is_empty() { actor.id.clone() } else { by },
-                at: self.ports.clock.now(),
+                at: bus.ports.clock.now(),
             }));
         }
-        let has_backlog = members.push_url == Some(None) && self.may_have_backlog(tenant, id).await;
+        let has_backlog = members.push_url == Some(None) && bus.may_have_backlog(&self.key).await;
         let filter_changed = AtomicBool::new(false);
-        let connection = self
-            .connection_change(actor, &path(tenant, id), &write, |connection| {
+        let connection = bus
+            .connection_change(actor, &self.consumer, &write, |connection| {
                 if let Some(name) = &members.name {
                     connection.name.clone_from(name);
                 }
@@ -379,16 +364,16 @@ impl Bus {
                     if changed.paused != consumer.paused {
                         changed.pause.clone_from(&pause);
                     }
-                    self.set_push(&mut changed, members, connection.version + 1)?;
+                    bus.set_push(&mut changed, members, connection.version + 1)?;
                     // The bus cannot count for a role that reads the queue itself.
                     if changed.push.is_some() || changed.reader_role_arn.is_some() {
                         changed.push_ended_at = None;
                     } else if consumer.push.is_some() && has_backlog {
-                        changed.push_ended_at = Some(self.ports.clock.now());
+                        changed.push_ended_at = Some(bus.ports.clock.now());
                     }
                     let filter = std::mem::replace(&mut changed.filter, consumer.filter.clone());
                     filter_changed.store(filter != changed.filter, Ordering::Relaxed);
-                    changed.set_filter(filter, self.ports.clock.now());
+                    changed.set_filter(filter, bus.ports.clock.now());
                     *consumer = changed;
                     let mut faults = Vec::new();
                     combinations_once(&mut faults, &consumer.filter);
@@ -398,23 +383,21 @@ impl Bus {
             })
             .await?;
         Ok(Settling {
-            written: connection,
-            settled_by: self
+            written: self.caller.redacted(connection),
+            settled_by: bus
                 .filter_settled_by()
                 .filter(|_| filter_changed.load(Ordering::Relaxed)),
         })
     }
+}
 
+impl QueueHandle<ManageWorkspace> {
     /// Deletes a consumer, its queue and what waits in it.
-    ///
-    /// # Errors
-    ///
-    /// `404 tenant.not_found`, `404 consumer.not_found`.
-    pub(crate) async fn consumer_delete(&self, actor: &Actor, tenant: &str, id: &str) -> Result<(), Refusal> {
-        self.connection_delete(actor, &path(tenant, id)).await?;
-        if let Ok(consumer) = id.parse()
-            && let Err(error) = self.clear_push_attempts(&consumer).await
-        {
+    pub async fn consumer_delete(&self) -> Result<(), Refusal> {
+        let Principal { bus, actor, .. } = &self.caller;
+        bus.connection_delete(actor, &self.consumer).await?;
+        let consumer = &self.consumer.id;
+        if let Err(error) = bus.clear_push_attempts(consumer).await {
             tracing::warn!(%consumer, %error, "cannot remove a deleted consumer's push attempts; they expire in 3 days");
         }
         Ok(())

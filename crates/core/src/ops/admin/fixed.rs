@@ -1,9 +1,11 @@
 //! Ids and secrets that the caller chooses: those of a definitions file.
 
-use super::Actor;
-use super::connections::{ConnectionPath, Write};
+use storybus_protocol::rights::ManageBus;
+
+use super::connections::Write;
 use crate::bus::Bus;
 use crate::domain::refusal::Refusal;
+use crate::ops::rights::{Principal, SecretsHandle};
 
 /// What a creation uses instead of a random id and secret.
 #[derive(Clone, Copy, Default)]
@@ -25,15 +27,18 @@ impl Bus {
             None => self.fresh_id(prefix),
         }
     }
+}
 
+impl SecretsHandle {
     /// Whether this is one of a client's secrets.
     ///
     /// # Errors
     ///
-    /// `404 <kind>.not_found`; `503` when the hasher is busy.
-    pub async fn secret_matches(&self, path: &ConnectionPath<'_>, secret: &str) -> Result<bool, Refusal> {
-        for stored in self.secret_list(path).await? {
-            let matches = self.ports.hasher.verify(secret, &stored.hash).await;
+    /// `503` when the hasher is busy.
+    pub async fn secret_matches(&self, secret: &str) -> Result<bool, Refusal> {
+        let Principal { bus, .. } = &self.caller;
+        for stored in &self.client.secrets {
+            let matches = bus.ports.hasher.verify(secret, &stored.hash).await;
             if matches.map_err(|_| Refusal::unavailable())? {
                 return Ok(true);
             }
@@ -41,24 +46,21 @@ impl Bus {
         Ok(false)
     }
 
-    /// Makes this the only secret of a client, in one write.
+    /// Makes this the only secret of a client, in one write. Only who manages the bus may choose a secret.
     ///
     /// # Errors
     ///
-    /// `404 <kind>.not_found`; `503` when the hasher is busy.
-    pub(crate) async fn secret_replace(
-        &self,
-        actor: &Actor,
-        path: &ConnectionPath<'_>,
-        secret: &str,
-    ) -> Result<(), Refusal> {
-        let (stored, _) = self.secret_make(Some(secret)).await?;
+    /// `503` when the hasher is busy.
+    pub async fn secret_replace(&self, secret: &str) -> Result<(), Refusal> {
+        let Principal { bus, actor, .. } = &self.caller;
+        self.caller.whole_bus(ManageBus)?;
+        let (stored, _) = bus.secret_make(Some(secret)).await?;
         let write = Write {
             action: "secret.create".to_owned(),
             part: Some(stored.id.to_string()),
             details: serde_json::json!({"replaces_others": true}),
         };
-        self.connection_change(actor, path, &write, |connection| {
+        bus.connection_change(actor, &self.client, &write, |connection| {
             connection.secrets = vec![stored.clone()];
             Ok(())
         })

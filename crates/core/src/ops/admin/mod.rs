@@ -11,9 +11,8 @@
 //! deleted, or lose its last secret. The registry sees to it within the write, so that two operators cannot remove each
 //! other in the same instant.
 //!
-//! A token that was issued stays what it is until it expires, but each call asks the registry: a connection that was
-//! disabled or deleted is refused at once. Deleting a secret keeps it from getting new tokens
-//! and tickets, and ends the console sessions that began with the secret.
+//! Each call asks the registry, so a client that was disabled or deleted is refused at once. Deleting a secret ends the
+//! tokens and the console sessions that began with it.
 
 mod arn;
 pub mod audit;
@@ -48,8 +47,8 @@ use crate::ports::audit::AuditEntry;
 use crate::ports::workspaces::RegistryError;
 
 pub use audit::AuditPage;
-pub use connections::{ConnectionPath, Issued, NewSecret, settings_of};
-pub use consumers::Settling;
+pub use connections::{Issued, NewSecret, settings_of};
+pub use consumers::{Settling, right_to_change};
 pub use fixed::Fixed;
 pub(crate) use ids::is_generated_id;
 pub(crate) use page_builder::PageBuilder;
@@ -58,12 +57,9 @@ pub use queue::QueueStatus;
 pub use storybus_protocol::admin::{
     ConsumerMembers, Limits, OperatorMembers, ProducerMembers, RateMembers, TenantMembers, Warning,
 };
+pub use storybus_protocol::endpoint::MAX_PAGE;
 pub use warnings::filter_warnings;
 
-/// How many entries a page of a list has unless asked for otherwise.
-pub const DEFAULT_PAGE: usize = 100;
-/// The most entries of a page.
-pub const MAX_PAGE: usize = 1000;
 /// How often a change is tried when others are faster.
 pub(crate) const MAX_ATTEMPTS: usize = 8;
 
@@ -171,6 +167,14 @@ impl<T> Page<T> {
         let next = if more { entries.last().map(&place) } else { None };
         Self { entries, next }
     }
+
+    /// The same page with each entry converted.
+    pub fn map<U>(self, convert: impl FnMut(T) -> U) -> Page<U> {
+        Page {
+            entries: self.entries.into_iter().map(convert).collect(),
+            next: self.next,
+        }
+    }
 }
 
 /// `400 request.invalid` for all faults at once; `Ok` when there are none.
@@ -182,8 +186,8 @@ pub(crate) fn refuse_faults(faults: Vec<Violation>) -> Result<(), Refusal> {
     }
 }
 
-/// The place a list goes on from.
-fn after<T: std::str::FromStr>(text: Option<&str>) -> Result<Option<T>, Refusal> {
+/// Parses the id after which a list goes on.
+pub fn after<T: std::str::FromStr>(text: Option<&str>) -> Result<Option<T>, Refusal> {
     text.map(str::parse).transpose().map_err(|_| not_a_place())
 }
 
@@ -269,7 +273,8 @@ impl Bus {
         limits
     }
 
-    fn check_members(&self, members: &impl Members, purpose: Purpose) -> Result<(), Refusal> {
+    /// Refuses members that are wrong on this bus.
+    pub fn check_members(&self, members: &impl Members, purpose: Purpose) -> Result<(), Refusal> {
         refuse_faults([members.faults(purpose), members.faults_on(&self.limits())].concat())
     }
 

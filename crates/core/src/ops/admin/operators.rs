@@ -1,14 +1,15 @@
 //! Operators.
 
 use storybus_protocol::id::{ConnectionKind, WorkspaceId};
-use storybus_protocol::rights::OperatorRole;
+use storybus_protocol::rights::{ManageBus, OperatorRole, ViewAccount};
 use storybus_protocol::{Violation, admin};
 
-use super::connections::{ConnectionPath, Issued, Write};
-use super::{Actor, Fixed, Limits, Members, OperatorMembers, Page, Purpose, details, limits, refuse_faults};
+use super::connections::{Issued, Write};
+use super::{Fixed, Limits, Members, OperatorMembers, Page, Purpose, details, limits, refuse_faults};
 use crate::bus::Bus;
 use crate::domain::connection::{Connection, Operator, Role};
 use crate::domain::refusal::{Refusal, RefusalKind};
+use crate::ops::rights::{BusHandle, OperatorHandle, Principal};
 
 impl Members for OperatorMembers {
     fn defaults() -> Self {
@@ -102,14 +103,6 @@ impl TryFrom<Connection> for admin::Operator {
     }
 }
 
-fn path(id: &str) -> ConnectionPath<'_> {
-    ConnectionPath {
-        kind: ConnectionKind::Operator,
-        tenant: None,
-        id,
-    }
-}
-
 impl Bus {
     /// Refuses ids that no workspace has. Those in `kept` may be of deleted workspaces.
     async fn check_workspaces(&self, members: &OperatorMembers, kept: &[WorkspaceId]) -> Result<(), Refusal> {
@@ -129,18 +122,16 @@ impl Bus {
         }
         refuse_faults(faults)
     }
+}
 
+impl BusHandle<ManageBus> {
     /// Creates the first operator of a new bus; `None` if there is one already. Call it before the
     /// bus takes requests: two processes that call it at once create two.
     ///
     /// # Errors
     ///
     /// `503` when a store cannot be reached.
-    pub(crate) async fn operator_bootstrap(
-        &self,
-        name: &str,
-        fixed: Fixed<'_>,
-    ) -> Result<Option<Issued>, Refusal> {
+    pub async fn operator_bootstrap(&self, name: &str, fixed: Fixed<'_>) -> Result<Option<Issued>, Refusal> {
         if !self.operator_list(None, 1).await?.entries.is_empty() {
             return Ok(None);
         }
@@ -149,9 +140,7 @@ impl Bus {
             role: Some(OperatorRole::Admin.to_string()),
             ..OperatorMembers::default()
         };
-        self.operator_create_fixed(&Actor::bus(), &members, fixed)
-            .await
-            .map(Some)
+        self.operator_create_fixed(&members, fixed).await.map(Some)
     }
 
     /// Makes an operator with its first secret.
@@ -159,42 +148,25 @@ impl Bus {
     /// # Errors
     ///
     /// `400 request.invalid`.
-    pub(crate) async fn operator_create(
-        &self,
-        actor: &Actor,
-        members: &OperatorMembers,
-    ) -> Result<Issued, Refusal> {
-        self.operator_create_fixed(actor, members, Fixed::default()).await
+    pub async fn operator_create(&self, members: &OperatorMembers) -> Result<Issued, Refusal> {
+        self.operator_create_fixed(members, Fixed::default()).await
     }
 
     /// The same, with an id or a secret that the caller chooses.
-    ///
-    /// # Errors
-    ///
-    /// The same.
-    pub(crate) async fn operator_create_fixed(
+    pub async fn operator_create_fixed(
         &self,
-        actor: &Actor,
         members: &OperatorMembers,
         fixed: Fixed<'_>,
     ) -> Result<Issued, Refusal> {
-        self.check_members(members, Purpose::Create)?;
-        self.check_workspaces(members, &[]).await?;
+        let Principal { bus, actor, .. } = &self.caller;
+        bus.check_members(members, Purpose::Create)?;
+        bus.check_workspaces(members, &[]).await?;
         let name = members.name.clone().unwrap_or_default();
         let mut operator = Operator::default();
         apply(members, &mut operator);
         let role = Role::Operator(operator);
-        self.connection_create(actor, None, &name, &role, details(members), fixed)
+        bus.connection_create(actor, None, &name, &role, details(members), fixed)
             .await
-    }
-
-    /// One operator.
-    ///
-    /// # Errors
-    ///
-    /// `404 operator.not_found`.
-    pub(crate) async fn operator_get(&self, id: &str) -> Result<Connection, Refusal> {
-        self.connection_find(&path(id)).await
     }
 
     /// Up to `limit` operators behind the id `after`.
@@ -202,38 +174,45 @@ impl Bus {
     /// # Errors
     ///
     /// `400 request.invalid` when `after` is not an id.
-    pub(crate) async fn operator_list(
+    pub async fn operator_list(
         &self,
         after: Option<&str>,
         limit: usize,
     ) -> Result<Page<Connection>, Refusal> {
-        self.connection_list(ConnectionKind::Operator, None, after, limit)
+        let Principal { bus, .. } = &self.caller;
+        bus.connection_list(ConnectionKind::Operator, None, after, limit)
             .await
     }
+}
 
+impl BusHandle<ViewAccount> {
+    /// The operator that calls.
+    pub async fn account(&self) -> Result<Connection, Refusal> {
+        let Principal { bus, actor, .. } = &self.caller;
+        bus.connection_find(None, ConnectionKind::Operator, actor.name())
+            .await
+    }
+}
+
+impl OperatorHandle {
     /// Changes an operator; what is not given stays. A change that changes nothing writes nothing.
     ///
     /// # Errors
     ///
-    /// `400 request.invalid`, also at `/disabled` for the last operator that can log in; `404 operator.not_found`.
-    pub(crate) async fn operator_update(
-        &self,
-        actor: &Actor,
-        id: &str,
-        members: &OperatorMembers,
-    ) -> Result<Connection, Refusal> {
-        self.check_members(members, Purpose::Change)?;
+    /// `400 request.invalid`, also at `/disabled` for the last operator that can log in.
+    pub async fn operator_update(&self, members: &OperatorMembers) -> Result<Connection, Refusal> {
+        let Principal { bus, actor, .. } = &self.caller;
+        bus.check_members(members, Purpose::Change)?;
         if members.tenants.is_some() {
-            let operator = self.operator_get(id).await?;
-            let kept = operator.rights().map_or(&[][..], |rights| &rights.tenants);
-            self.check_workspaces(members, kept).await?;
+            let kept = self.operator.rights().map_or(&[][..], |rights| &rights.tenants);
+            bus.check_workspaces(members, kept).await?;
         }
         let write = Write {
             action: "operator.update".to_owned(),
             part: None,
             details: details(members),
         };
-        self.connection_change(actor, &path(id), &write, |connection| {
+        bus.connection_change(actor, &self.operator, &write, |connection| {
             if let Some(name) = &members.name {
                 connection.name.clone_from(name);
             }
@@ -252,8 +231,9 @@ impl Bus {
     ///
     /// # Errors
     ///
-    /// `404 operator.not_found`; `400 request.invalid` for the last operator that can log in.
-    pub(crate) async fn operator_delete(&self, actor: &Actor, id: &str) -> Result<(), Refusal> {
-        self.connection_delete(actor, &path(id)).await
+    /// `400 request.invalid` for the last operator that can log in.
+    pub async fn operator_delete(&self) -> Result<(), Refusal> {
+        let Principal { bus, actor, .. } = &self.caller;
+        bus.connection_delete(actor, &self.operator).await
     }
 }

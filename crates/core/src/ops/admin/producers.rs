@@ -1,16 +1,14 @@
 //! Producers.
 
 use storybus_protocol::admin;
-use storybus_protocol::id::ConnectionKind;
+use storybus_protocol::rights::{ManageBus, ManageWorkspace};
 use storybus_protocol::{Violation, rule};
 
-use super::connections::{ConnectionPath, Issued, Write};
-use super::{
-    Actor, Fixed, Limits, Members, Page, ProducerMembers, Purpose, Warning, details, limits, warnings,
-};
-use crate::bus::Bus;
+use super::connections::{Issued, Write};
+use super::{Fixed, Limits, Members, ProducerMembers, Purpose, Warning, details, limits, warnings};
 use crate::domain::connection::{Connection, Producer, Rate, Role};
 use crate::domain::refusal::{Refusal, RefusalKind};
+use crate::ops::rights::{Principal, ProducerHandle, WorkspaceHandle};
 
 impl Members for ProducerMembers {
     fn defaults() -> Self {
@@ -147,49 +145,38 @@ pub(super) fn role_taken() -> Refusal {
     .at("/role_arn")
 }
 
-fn path<'a>(tenant: &'a str, id: &'a str) -> ConnectionPath<'a> {
-    ConnectionPath {
-        kind: ConnectionKind::Producer,
-        tenant: Some(tenant),
-        id,
-    }
-}
-
-impl Bus {
+impl WorkspaceHandle<ManageWorkspace> {
     /// Makes a producer with its first secret.
     ///
     /// # Errors
     ///
-    /// `400 request.invalid`, `404 tenant.not_found`, `409 system_id.taken`, `409 request.invalid` when the role is taken.
-    pub(crate) async fn producer_create(
-        &self,
-        actor: &Actor,
-        tenant: &str,
-        members: &ProducerMembers,
-    ) -> Result<Issued, Refusal> {
-        self.producer_create_fixed(actor, tenant, members, Fixed::default())
-            .await
+    /// `400 request.invalid`, `409 system_id.taken`, `409 request.invalid` when the role is taken.
+    pub async fn producer_create(&self, members: &ProducerMembers) -> Result<Issued, Refusal> {
+        self.add_producer(members, Fixed::default()).await
     }
+}
 
-    /// The same, with an id or a secret that the caller chooses.
-    ///
-    /// # Errors
-    ///
-    /// The same.
-    pub(crate) async fn producer_create_fixed(
+impl WorkspaceHandle<ManageBus> {
+    /// Makes a producer with an id or a secret that the caller chooses.
+    pub async fn producer_create_fixed(
         &self,
-        actor: &Actor,
-        tenant: &str,
         members: &ProducerMembers,
         fixed: Fixed<'_>,
     ) -> Result<Issued, Refusal> {
-        self.check_members(members, Purpose::Create)?;
+        self.add_producer(members, fixed).await
+    }
+}
+
+impl<R> WorkspaceHandle<R> {
+    async fn add_producer(&self, members: &ProducerMembers, fixed: Fixed<'_>) -> Result<Issued, Refusal> {
+        let Principal { bus, actor, .. } = &self.caller;
+        bus.check_members(members, Purpose::Create)?;
         let mut producer = Producer::default();
         apply(members, &mut producer);
         let name = members.name.clone().unwrap_or_default();
-        self.connection_create(
+        bus.connection_create(
             actor,
-            Some(tenant),
+            Some(self.id()),
             &name,
             &Role::Producer(producer),
             details(members),
@@ -197,52 +184,25 @@ impl Bus {
         )
         .await
     }
+}
 
-    /// One producer.
-    ///
-    /// # Errors
-    ///
-    /// `404 tenant.not_found`, `404 producer.not_found`.
-    pub(crate) async fn producer_get(&self, tenant: &str, id: &str) -> Result<Connection, Refusal> {
-        self.connection_find(&path(tenant, id)).await
-    }
-
-    /// Up to `limit` producers of a workspace behind the id `after`.
-    ///
-    /// # Errors
-    ///
-    /// `400 request.invalid` when `after` is not an id; `404 tenant.not_found`.
-    pub(crate) async fn producer_list(
-        &self,
-        tenant: &str,
-        after: Option<&str>,
-        limit: usize,
-    ) -> Result<Page<Connection>, Refusal> {
-        self.connection_list(ConnectionKind::Producer, Some(tenant), after, limit)
-            .await
-    }
-
+impl ProducerHandle<ManageWorkspace> {
     /// Changes a producer; what is not given stays, a list that is given replaces the former. A change that changes
     /// nothing writes nothing.
     ///
     /// # Errors
     ///
-    /// `400 request.invalid`, `404 tenant.not_found`, `404 producer.not_found`, `409 system_id.taken`, `409 request.invalid`
+    /// `400 request.invalid`, `409 system_id.taken`, `409 request.invalid`
     /// when the role is taken.
-    pub(crate) async fn producer_update(
-        &self,
-        actor: &Actor,
-        tenant: &str,
-        id: &str,
-        members: &ProducerMembers,
-    ) -> Result<Connection, Refusal> {
-        self.check_members(members, Purpose::Change)?;
+    pub async fn producer_update(&self, members: &ProducerMembers) -> Result<Connection, Refusal> {
+        let Principal { bus, actor, .. } = &self.caller;
+        bus.check_members(members, Purpose::Change)?;
         let write = Write {
             action: "producer.update".to_owned(),
             part: None,
             details: details(members),
         };
-        self.connection_change(actor, &path(tenant, id), &write, |connection| {
+        bus.connection_change(actor, &self.producer, &write, |connection| {
             if let Some(name) = &members.name {
                 connection.name.clone_from(name);
             }
@@ -258,11 +218,8 @@ impl Bus {
     }
 
     /// Deletes a producer and frees its `system_id`s. What it published stays.
-    ///
-    /// # Errors
-    ///
-    /// `404 tenant.not_found`, `404 producer.not_found`.
-    pub(crate) async fn producer_delete(&self, actor: &Actor, tenant: &str, id: &str) -> Result<(), Refusal> {
-        self.connection_delete(actor, &path(tenant, id)).await
+    pub async fn producer_delete(&self) -> Result<(), Refusal> {
+        let Principal { bus, actor, .. } = &self.caller;
+        bus.connection_delete(actor, &self.producer).await
     }
 }

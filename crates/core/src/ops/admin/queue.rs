@@ -4,13 +4,15 @@ use std::time::Duration;
 
 use storybus_protocol::admin::Queue;
 use storybus_protocol::id::ConnectionKind;
+use storybus_protocol::rights::{ControlQueue, ViewQueue};
 
 use super::connections::{not_found, subject};
-use super::{Actor, refused_by_registry};
+use super::refused_by_registry;
 use crate::bus::Bus;
 use crate::domain::delivery::{QueueCounts, QueueKey};
 use crate::domain::refusal::Refusal;
 use crate::ops::refused_by_store;
+use crate::ops::rights::{Principal, QueueHandle};
 
 /// A queue's counts, which may be a moment old.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -51,54 +53,6 @@ impl From<QueueStatus> for Queue {
 }
 
 impl Bus {
-    /// Empties a consumer's queue; its dead letters stay. How many messages went.
-    ///
-    /// # Errors
-    ///
-    /// `404 tenant.not_found`, `404 consumer.not_found`; `429 rate.exceeded` if it needs a replay, and too many jobs
-    /// are unfinished.
-    pub(crate) async fn consumer_purge(
-        &self,
-        actor: &Actor,
-        tenant: &str,
-        consumer: &str,
-    ) -> Result<u64, Refusal> {
-        let connection = self.consumer_get(tenant, consumer).await?;
-        let entry = self.audit_entry(
-            actor,
-            "consumer.purge",
-            subject(&connection),
-            serde_json::json!({}),
-        );
-        let key = QueueKey {
-            workspace: connection.workspace.ok_or_else(Refusal::internal)?,
-            consumer: connection.id,
-        };
-        self.replay_behind_purge(actor, &key, entry.at).await?;
-        let purged = self.ports.queue_control.purge(&key, &entry).await;
-        purged
-            .map_err(|e| refused_by_registry("consumer_purge", &e))?
-            .ok_or_else(|| not_found(ConnectionKind::Consumer))
-    }
-
-    /// The counts of a consumer's queue.
-    ///
-    /// # Errors
-    ///
-    /// `404 tenant.not_found`, `404 consumer.not_found`.
-    pub(crate) async fn consumer_queue(&self, tenant: &str, consumer: &str) -> Result<QueueStatus, Refusal> {
-        self.queue_status(&self.queue_key(tenant, consumer).await?).await
-    }
-
-    /// The queue of the consumer that a path names.
-    pub(crate) async fn queue_key(&self, tenant: &str, consumer: &str) -> Result<QueueKey, Refusal> {
-        let connection = self.consumer_get(tenant, consumer).await?;
-        Ok(QueueKey {
-            workspace: connection.workspace.ok_or_else(Refusal::internal)?,
-            consumer: connection.id,
-        })
-    }
-
     /// The counts of a queue.
     pub async fn queue_status(&self, key: &QueueKey) -> Result<QueueStatus, Refusal> {
         let counts = self
@@ -133,5 +87,38 @@ impl Bus {
             url: (self.ports.capabilities.queue_url.as_ref()).map(|url| url(&key.consumer)),
             holds_archive: self.ports.queue_control.holds_archive(key),
         })
+    }
+}
+
+impl QueueHandle<ViewQueue> {
+    /// Counts the messages of the queue.
+    pub async fn counts(&self) -> Result<QueueStatus, Refusal> {
+        self.caller.bus.queue_status(&self.key).await
+    }
+}
+
+impl QueueHandle<ControlQueue> {
+    /// Empties a consumer's queue; its dead letters stay. How many messages went.
+    ///
+    /// # Errors
+    ///
+    /// `429 rate.exceeded` if it needs a replay, and too many jobs
+    /// are unfinished.
+    pub async fn purge(&self) -> Result<u64, Refusal> {
+        let Principal { bus, actor, .. } = &self.caller;
+
+        let entry = bus.audit_entry(
+            actor,
+            "consumer.purge",
+            subject(&self.consumer),
+            serde_json::json!({}),
+        );
+
+        bus.replay_behind_purge(actor, &self.workspace, &self.key, entry.at)
+            .await?;
+        let purged = bus.ports.queue_control.purge(&self.key, &entry).await;
+        purged
+            .map_err(|e| refused_by_registry("consumer_purge", &e))?
+            .ok_or_else(|| not_found(ConnectionKind::Consumer))
     }
 }

@@ -1,13 +1,13 @@
 //! Client secrets: shown once, kept as a slow hash, two at most.
 
-use storybus_protocol::id::SecretId;
+use storybus_protocol::id::{Parsed, SecretId};
 use storybus_protocol::rule;
 
-use super::Actor;
-use super::connections::{ConnectionPath, NewSecret, Write};
+use super::connections::{NewSecret, Write};
 use crate::bus::Bus;
 use crate::domain::connection::{MAX_SECRETS, Secret};
 use crate::domain::refusal::{Refusal, RefusalKind};
+use crate::ops::rights::{Principal, SecretsHandle};
 
 pub(super) fn secret_limit() -> Refusal {
     Refusal::policy(
@@ -52,28 +52,27 @@ impl Bus {
             },
         ))
     }
+}
 
+impl SecretsHandle {
     /// Makes a second secret (or a first, when all were deleted).
     ///
     /// # Errors
     ///
-    /// `404 <kind>.not_found`, `409 secret.limit` when two are live.
-    pub(crate) async fn secret_create(
-        &self,
-        actor: &Actor,
-        path: &ConnectionPath<'_>,
-    ) -> Result<NewSecret, Refusal> {
+    /// `409 secret.limit` when two are live.
+    pub async fn secret_create(&self) -> Result<NewSecret, Refusal> {
+        let Principal { bus, actor, .. } = &self.caller;
         // before the slow hash is made
-        if self.connection_find(path).await?.secrets.len() >= MAX_SECRETS {
+        if self.client.secrets.len() >= MAX_SECRETS {
             return Err(secret_limit());
         }
-        let (secret, new) = self.secret_make(None).await?;
+        let (secret, new) = bus.secret_make(None).await?;
         let write = Write {
             action: "secret.create".to_owned(),
             part: Some(new.id.to_string()),
             details: serde_json::json!({}),
         };
-        self.connection_change(actor, path, &write, |connection| {
+        bus.connection_change(actor, &self.client, &write, |connection| {
             if connection.secrets.len() >= MAX_SECRETS {
                 return Err(secret_limit());
             }
@@ -85,38 +84,32 @@ impl Bus {
     }
 
     /// The live secrets, oldest first; never what they are.
-    ///
-    /// # Errors
-    ///
-    /// `404 <kind>.not_found`.
-    pub(crate) async fn secret_list(&self, path: &ConnectionPath<'_>) -> Result<Vec<Secret>, Refusal> {
-        Ok(self.connection_find(path).await?.secrets)
+    #[must_use]
+    pub fn secret_list(self) -> Vec<Secret> {
+        self.client.secrets
     }
 
-    /// Deletes one: no new token for it from now on. The last one can be deleted too, which keeps a client out until an
+    /// Deletes one: its tokens end with it. The last one can be deleted too, which keeps a client out until an
     /// operator makes a new one; but not that of the last operator that can log in.
     ///
     /// # Errors
     ///
-    /// `404 <kind>.not_found`, `404 secret.not_found`; `400 request.invalid` for the last operator's last secret.
-    pub(crate) async fn secret_delete(
-        &self,
-        actor: &Actor,
-        path: &ConnectionPath<'_>,
-        secret: &str,
-    ) -> Result<(), Refusal> {
-        let secrets = self.connection_find(path).await?.secrets;
-        let id = secrets
+    /// `404 secret.not_found`; `400 request.invalid` for the last operator's last secret.
+    pub async fn secret_delete(&self, secret: Parsed<SecretId>) -> Result<(), Refusal> {
+        let Principal { bus, actor, .. } = &self.caller;
+        let id = self
+            .client
+            .secrets
             .iter()
             .map(|s| &s.id)
-            .find(|id| id.as_str() == secret)
+            .find(|id| Ok(*id) == secret.as_ref())
             .ok_or_else(secret_not_found)?;
         let write = Write {
             action: "secret.delete".to_owned(),
             part: Some(id.to_string()),
             details: serde_json::json!({}),
         };
-        self.connection_change(actor, path, &write, |connection| {
+        bus.connection_change(actor, &self.client, &write, |connection| {
             connection.secrets.retain(|s| s.id != *id);
             Ok(())
         })

@@ -3,17 +3,18 @@
 use serde_json::Map;
 use storybus_protocol::admin::Tenant;
 use storybus_protocol::id::WorkspaceId;
+use storybus_protocol::rights::{ManageBus, ManageWorkspace, ViewAccount};
 use storybus_protocol::{Violation, rule};
 
 use super::{
-    Actor, Fixed, MAX_ATTEMPTS, Members, Page, Purpose, TenantMembers, after, details, limits, members_of,
+    Fixed, MAX_ATTEMPTS, Members, Page, Purpose, TenantMembers, after, details, limits, members_of,
     overtaken, previous, refused_by_registry, tenant_not_found,
 };
 use crate::bus::Bus;
 use crate::domain::connection::Workspace;
-use crate::domain::grants::Grants;
 use crate::domain::refusal::{Refusal, RefusalKind};
 use crate::ops::refused_by_store;
+use crate::ops::rights::{BusHandle, Principal, WorkspaceHandle};
 use crate::ports::workspaces::RegistryError;
 
 /// The largest `snapshot_days`.
@@ -74,64 +75,6 @@ impl From<Workspace> for Tenant {
 }
 
 impl Bus {
-    /// Makes a workspace.
-    ///
-    /// # Errors
-    ///
-    /// `400 request.invalid`; `409 request.invalid` when there are as many as the engine carries.
-    pub(crate) async fn tenant_create(
-        &self,
-        actor: &Actor,
-        members: &TenantMembers,
-    ) -> Result<Workspace, Refusal> {
-        self.tenant_create_fixed(actor, members, Fixed::default()).await
-    }
-
-    /// The same, with an id that the caller chooses.
-    ///
-    /// # Errors
-    ///
-    /// The same.
-    pub(crate) async fn tenant_create_fixed(
-        &self,
-        actor: &Actor,
-        members: &TenantMembers,
-        fixed: Fixed<'_>,
-    ) -> Result<Workspace, Refusal> {
-        self.check_members(members, Purpose::Create)?;
-        // It may replace a workspace that the restore has lost, so its producers must wait and resend too.
-        let held = self.held_workspaces().await?.pop();
-        let (restores, restore_records) = held
-            .map(|it| (it.restores, it.restore_records))
-            .unwrap_or_default();
-        for _ in 0..MAX_ATTEMPTS {
-            let mut workspace = Workspace {
-                id: self.id_or_fresh(fixed, 'w')?,
-                name: String::new(),
-                strict_message_types: false,
-                snapshot_days: None,
-                enforce_story_owner: false,
-                restores: restores.clone(),
-                restore_records: restore_records.clone(),
-                created_at: self.ports.clock.now(),
-                version: 1,
-            };
-            apply(members, &mut workspace);
-            let entry = self.audit_entry(
-                actor,
-                "tenant.create",
-                vec![workspace.id.to_string()],
-                details(members),
-            );
-            match self.ports.workspaces.create(&workspace, &entry).await {
-                Ok(()) => return Ok(workspace),
-                Err(RegistryError::Changed) => {}
-                Err(error) => return Err(refused_workspace("tenant_create", &error)),
-            }
-        }
-        Err(overtaken())
-    }
-
     /// One workspace.
     ///
     /// # Errors
@@ -167,121 +110,6 @@ impl Bus {
         let found = found.map_err(|e| refused_by_store("tenant_list", &e))?;
         Ok(Page::of(found, limit, |w| w.id.to_string()))
     }
-
-    /// The same, limited to the workspaces in which these rights apply.
-    ///
-    /// # Errors
-    ///
-    /// `400 request.invalid` when `after` is not an id.
-    pub(crate) async fn tenant_list_for(
-        &self,
-        grants: &Grants,
-        from: Option<&str>,
-        limit: usize,
-    ) -> Result<Page<Workspace>, Refusal> {
-        let Some(ids) = grants.workspaces() else {
-            return self.tenant_list(from, limit).await;
-        };
-        let from: Option<WorkspaceId> = after(from)?;
-        let mut found = Vec::new();
-        for id in ids.into_iter().filter(|id| Some(*id) > from.as_ref()) {
-            let workspace = self.ports.workspaces.get(id).await;
-            found.extend(workspace.map_err(|e| refused_by_store("tenant_list", &e))?);
-        }
-        Ok(Page::of(found, limit, |w| w.id.to_string()))
-    }
-
-    /// Changes a workspace; what is not given stays. A change that changes nothing writes nothing.
-    ///
-    /// # Errors
-    ///
-    /// `400 request.invalid`, `404 tenant.not_found`.
-    pub(crate) async fn tenant_update(
-        &self,
-        actor: &Actor,
-        tenant: &str,
-        members: &TenantMembers,
-    ) -> Result<Workspace, Refusal> {
-        self.check_members(members, Purpose::Change)?;
-        for _ in 0..MAX_ATTEMPTS {
-            let read = self.tenant_get(tenant).await?;
-            actor.check_version(read.version)?;
-            let mut changed = read.clone();
-            apply(members, &mut changed);
-            if changed == read {
-                return Ok(read);
-            }
-            changed.version += 1;
-            let mut entry = self.audit_entry(
-                actor,
-                "tenant.update",
-                vec![changed.id.to_string()],
-                details(members),
-            );
-            entry.previous = previous(
-                members_of(&Tenant::from(read)),
-                &members_of(&Tenant::from(changed.clone())),
-            );
-            match self.ports.workspaces.update(&changed, &entry).await {
-                Ok(()) => return Ok(changed),
-                Err(RegistryError::Changed) => {}
-                Err(error) => return Err(refused_workspace("tenant_update", &error)),
-            }
-        }
-        Err(overtaken())
-    }
-
-    /// Closes the open restores of a workspace, if it has any.
-    ///
-    /// # Errors
-    ///
-    /// `404 tenant.not_found`; `409 request.invalid` while the bus is held.
-    pub(crate) async fn restore_close(&self, actor: &Actor, tenant: &str) -> Result<(), Refusal> {
-        for _ in 0..MAX_ATTEMPTS {
-            let mut workspace = self.tenant_get(tenant).await?;
-            let Some(open) = workspace.open_restore() else {
-                return Ok(());
-            };
-            if workspace.is_held() {
-                let why = "the bus is still held, so no producer has resent its messages; resume it first, with `storybus restores resume`";
-                return Err(Refusal::policy(RefusalKind::Conflict, rule::REQUEST_INVALID, why));
-            }
-            for restore in &mut workspace.restore_records {
-                restore.is_closed = true;
-            }
-            workspace.version += 1;
-            let details = serde_json::json!({"restored_at": open.restored_at.to_rfc3339()});
-            let entry = self.audit_entry(actor, "restore.close", vec![workspace.id.to_string()], details);
-            match self.ports.workspaces.update(&workspace, &entry).await {
-                Ok(()) => return Ok(()),
-                Err(RegistryError::Changed) => {}
-                Err(error) => return Err(refused_workspace("restore_close", &error)),
-            }
-        }
-        Err(overtaken())
-    }
-
-    /// Deletes a workspace without connections.
-    ///
-    /// # Errors
-    ///
-    /// `404 tenant.not_found`, `409 tenant.not_empty`.
-    pub(crate) async fn tenant_delete(&self, actor: &Actor, tenant: &str) -> Result<(), Refusal> {
-        let workspace = self.tenant_get(tenant).await?;
-        let id = workspace.id.clone();
-        let mut entry = self.audit_entry(
-            actor,
-            "tenant.delete",
-            vec![id.to_string()],
-            serde_json::json!({}),
-        );
-        entry.previous = previous(members_of(&Tenant::from(workspace)), &Map::new());
-        self.ports
-            .workspaces
-            .delete(&id, &entry)
-            .await
-            .map_err(|e| refused_workspace("tenant_delete", &e))
-    }
 }
 
 fn refused_workspace(operation: &'static str, error: &RegistryError) -> Refusal {
@@ -307,5 +135,172 @@ fn refused_workspace(operation: &'static str, error: &RegistryError) -> Refusal 
             tracing::error!(operation, %error, "an answer that workspaces do not give");
             Refusal::internal()
         }
+    }
+}
+
+impl BusHandle<ManageBus> {
+    /// Makes a workspace.
+    ///
+    /// # Errors
+    ///
+    /// `400 request.invalid`; `409 request.invalid` when there are as many as the engine carries.
+    pub async fn tenant_create(&self, members: &TenantMembers) -> Result<Workspace, Refusal> {
+        self.tenant_create_fixed(members, Fixed::default()).await
+    }
+
+    /// The same, with an id that the caller chooses.
+    pub async fn tenant_create_fixed(
+        &self,
+        members: &TenantMembers,
+        fixed: Fixed<'_>,
+    ) -> Result<Workspace, Refusal> {
+        let Principal { bus, actor, .. } = &self.caller;
+        bus.check_members(members, Purpose::Create)?;
+        // It may replace a workspace that the restore has lost, so its producers must wait and resend too.
+        let held = bus.held_workspaces().await?.pop();
+        let (restores, restore_records) = held
+            .map(|it| (it.restores, it.restore_records))
+            .unwrap_or_default();
+        for _ in 0..MAX_ATTEMPTS {
+            let mut workspace = Workspace {
+                id: bus.id_or_fresh(fixed, 'w')?,
+                name: String::new(),
+                strict_message_types: false,
+                snapshot_days: None,
+                enforce_story_owner: false,
+                restores: restores.clone(),
+                restore_records: restore_records.clone(),
+                created_at: bus.ports.clock.now(),
+                version: 1,
+            };
+            apply(members, &mut workspace);
+            let entry = bus.audit_entry(
+                actor,
+                "tenant.create",
+                vec![workspace.id.to_string()],
+                details(members),
+            );
+            match bus.ports.workspaces.create(&workspace, &entry).await {
+                Ok(()) => return Ok(workspace),
+                Err(RegistryError::Changed) => {}
+                Err(error) => return Err(refused_workspace("tenant_create", &error)),
+            }
+        }
+        Err(overtaken())
+    }
+}
+
+impl BusHandle<ViewAccount> {
+    /// Up to `limit` of the workspaces in which the operator has a role, after the id `from`.
+    ///
+    /// # Errors
+    ///
+    /// `400 request.invalid` when `after` is not an id.
+    pub async fn tenant_list(&self, from: Option<&str>, limit: usize) -> Result<Page<Workspace>, Refusal> {
+        let Principal { bus, .. } = &self.caller;
+        let Some(ids) = self.caller.grants()?.workspaces() else {
+            return bus.tenant_list(from, limit).await;
+        };
+        let from: Option<WorkspaceId> = after(from)?;
+        let mut found = Vec::new();
+        for id in ids.into_iter().filter(|id| Some(*id) > from.as_ref()) {
+            let workspace = bus.ports.workspaces.get(id).await;
+            found.extend(workspace.map_err(|e| refused_by_store("tenant_list", &e))?);
+        }
+        Ok(Page::of(found, limit, |w| w.id.to_string()))
+    }
+}
+
+impl WorkspaceHandle<ManageWorkspace> {
+    /// Changes a workspace; what is not given stays. A change that changes nothing writes nothing.
+    ///
+    /// # Errors
+    ///
+    /// `400 request.invalid`.
+    pub async fn tenant_update(&self, members: &TenantMembers) -> Result<Workspace, Refusal> {
+        let Principal { bus, actor, .. } = &self.caller;
+        bus.check_members(members, Purpose::Change)?;
+        let mut read = self.workspace.clone();
+        for _ in 0..MAX_ATTEMPTS {
+            actor.check_version(read.version)?;
+            let mut changed = read.clone();
+            apply(members, &mut changed);
+            if changed == read {
+                return Ok(read);
+            }
+            changed.version += 1;
+            let mut entry = bus.audit_entry(
+                actor,
+                "tenant.update",
+                vec![changed.id.to_string()],
+                details(members),
+            );
+            entry.previous = previous(
+                members_of(&Tenant::from(read)),
+                &members_of(&Tenant::from(changed.clone())),
+            );
+            match bus.ports.workspaces.update(&changed, &entry).await {
+                Ok(()) => return Ok(changed),
+                Err(RegistryError::Changed) => read = bus.tenant_get(self.id().as_str()).await?,
+                Err(error) => return Err(refused_workspace("tenant_update", &error)),
+            }
+        }
+        Err(overtaken())
+    }
+
+    /// Closes the open restores of a workspace, if it has any.
+    ///
+    /// # Errors
+    ///
+    /// `409 request.invalid` while the bus is held.
+    pub async fn restore_close(&self) -> Result<(), Refusal> {
+        let Principal { bus, actor, .. } = &self.caller;
+        let mut workspace = self.workspace.clone();
+        for _ in 0..MAX_ATTEMPTS {
+            let Some(open) = workspace.open_restore() else {
+                return Ok(());
+            };
+            if workspace.is_held() {
+                let why = "the bus is still held, so no producer has resent its messages; resume it first, with `storybus restores resume`";
+                return Err(Refusal::policy(RefusalKind::Conflict, rule::REQUEST_INVALID, why));
+            }
+            for restore in &mut workspace.restore_records {
+                restore.is_closed = true;
+            }
+            workspace.version += 1;
+            let details = serde_json::json!({"restored_at": open.restored_at.to_rfc3339()});
+            let entry = bus.audit_entry(actor, "restore.close", vec![workspace.id.to_string()], details);
+            match bus.ports.workspaces.update(&workspace, &entry).await {
+                Ok(()) => return Ok(()),
+                Err(RegistryError::Changed) => workspace = bus.tenant_get(self.id().as_str()).await?,
+                Err(error) => return Err(refused_workspace("restore_close", &error)),
+            }
+        }
+        Err(overtaken())
+    }
+}
+
+impl WorkspaceHandle<ManageBus> {
+    /// Deletes a workspace without connections.
+    ///
+    /// # Errors
+    ///
+    /// `409 tenant.not_empty`.
+    pub async fn tenant_delete(&self) -> Result<(), Refusal> {
+        let Principal { bus, actor, .. } = &self.caller;
+        let workspace = self.workspace.clone();
+        let id = workspace.id.clone();
+        let mut entry = bus.audit_entry(
+            actor,
+            "tenant.delete",
+            vec![id.to_string()],
+            serde_json::json!({}),
+        );
+        entry.previous = previous(members_of(&Tenant::from(workspace)), &Map::new());
+        bus.ports
+            .workspaces
+            .delete(&id, &entry)
+            .await
+            .map_err(|e| refused_workspace("tenant_delete", &e))
     }
 }

@@ -10,6 +10,7 @@
 use std::time::Duration;
 
 use storybus_protocol::id::{CorrelationId, MessageId};
+use storybus_protocol::rights::EraseStory;
 use storybus_som::story::StoryState;
 
 use super::progress::{Progress, StepFailed, failed};
@@ -18,7 +19,7 @@ use crate::domain::job::{Erasure, ErasureStage, Job, JobState, Work};
 use crate::domain::kill_notice::{PRODUCER, TOMBSTONE_HEAD, kill_notice_id};
 use crate::domain::record::{ContentHash, Record, RecordKey, RecordState, Story, StoryKey, story_digest};
 use crate::domain::refusal::Refusal;
-use crate::ops::admin::Actor;
+use crate::ops::rights::{Principal, WorkspaceHandle};
 use crate::ops::story::story_key;
 use crate::ports::StoreError;
 use crate::ports::eraser::ErasureScope;
@@ -29,33 +30,6 @@ use crate::ports::queue_control::Redelivered;
 const SURVEY_TIME: Duration = Duration::from_secs(5);
 
 impl Bus {
-    /// Begins the erasure of a story. A story can be erased again, to catch messages that came later. While a restore
-    /// is open, the bus need not know the story.
-    ///
-    /// # Errors
-    ///
-    /// `404 tenant.not_found`, `404 story.not_found`, `429 rate.exceeded` when too many jobs are unfinished.
-    pub(crate) async fn erasure_start(
-        &self,
-        actor: &Actor,
-        tenant: &str,
-        story_id: &str,
-    ) -> Result<Job, Refusal> {
-        let workspace = self.tenant_get(tenant).await?;
-        let key = story_key(&workspace, story_id);
-        let survey = self
-            .survey_erasable_story(&workspace, &key, Duration::ZERO)
-            .await?;
-        let work = Work::Erasure(Erasure {
-            story_id: story_id.to_owned(),
-            correlation_ids: survey.correlations.into_iter().collect(),
-            ..Erasure::default()
-        });
-        let (details, now) = (serde_json::json!({"story_id": story_id}), self.ports.clock.now());
-        self.job_start(actor, (key.workspace, None), work, None, details, now)
-            .await
-    }
-
     /// One step. `None`: the turn is over.
     pub(super) async fn erase(
         &self,
@@ -258,4 +232,27 @@ impl Bus {
 
 fn has_unpublished_kill(erasure: &Erasure) -> bool {
     erasure.notice.is_some() && !erasure.is_published
+}
+
+impl WorkspaceHandle<EraseStory> {
+    /// Begins the erasure of a story. A story can be erased again, to catch messages that came later. While a restore
+    /// is open, the bus need not know the story.
+    ///
+    /// # Errors
+    ///
+    /// `404 story.not_found`, `429 rate.exceeded` when too many jobs are unfinished.
+    pub async fn erasure_start(&self, story_id: &str) -> Result<Job, Refusal> {
+        let Principal { bus, actor, .. } = &self.caller;
+        let workspace = &self.workspace;
+        let key = story_key(workspace, story_id);
+        let survey = bus.survey_erasable_story(workspace, &key, Duration::ZERO).await?;
+        let work = Work::Erasure(Erasure {
+            story_id: story_id.to_owned(),
+            correlation_ids: survey.correlations.into_iter().collect(),
+            ..Erasure::default()
+        });
+        let (details, now) = (serde_json::json!({"story_id": story_id}), bus.ports.clock.now());
+        bus.job_start(actor, (key.workspace, None), work, None, details, now)
+            .await
+    }
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use storybus_protocol::admin::ErasurePreview;
 use storybus_protocol::id::CorrelationId;
+use storybus_protocol::rights::EraseStory;
 
 use crate::Bus;
 use crate::domain::archived::Order;
@@ -15,6 +16,7 @@ use crate::domain::message::Attributes;
 use crate::domain::record::StoryKey;
 use crate::domain::refusal::Refusal;
 use crate::ops::refused_by_store;
+use crate::ops::rights::{Principal, WorkspaceHandle};
 use crate::ops::scan::Scan;
 use crate::ops::story::{story_key, story_not_found};
 use crate::ports::StoreError;
@@ -103,26 +105,6 @@ impl StorySurvey {
 }
 
 impl Bus {
-    /// What an erasure would remove. Writes nothing.
-    pub(crate) async fn erasure_preview(
-        &self,
-        tenant: &str,
-        story_id: &str,
-    ) -> Result<ErasurePreview, Refusal> {
-        let workspace = self.tenant_get(tenant).await?;
-        let key = story_key(&workspace, story_id);
-        let survey = self.survey_erasable_story(&workspace, &key, PREVIEW_TIME).await?;
-        let mut preview = ErasurePreview::default();
-        preview.unknown = !survey.is_known();
-        preview.messages = survey.messages;
-        // Events with a later correlation id and no story id are not counted.
-        preview.complete = survey.is_complete && survey.correlations.len() <= 1;
-        if let Some(mut named) = survey.story.filter(|named| !named.story.state.is_erased()) {
-            preview.headline = self.take_title(&key.workspace, &mut named).await?.headline;
-        }
-        Ok(preview)
-    }
-
     pub(super) async fn survey_erasable_story(
         &self,
         workspace: &Workspace,
@@ -202,5 +184,24 @@ impl Bus {
         survey.has_all_routes = survey.is_complete && has_first && has_last && !awaits_resends;
         survey.last_correlation = survey.last_correlation.or(first_correlation);
         Ok(StorySurvey { story, ..survey })
+    }
+}
+
+impl WorkspaceHandle<EraseStory> {
+    /// What an erasure would remove. Writes nothing.
+    pub async fn erasure_preview(&self, story_id: &str) -> Result<ErasurePreview, Refusal> {
+        let Principal { bus, .. } = &self.caller;
+        let workspace = &self.workspace;
+        let key = story_key(workspace, story_id);
+        let survey = bus.survey_erasable_story(workspace, &key, PREVIEW_TIME).await?;
+        let mut preview = ErasurePreview::default();
+        preview.unknown = !survey.is_known();
+        preview.messages = survey.messages;
+        // Events with a later correlation id and no story id are not counted.
+        preview.complete = survey.is_complete && survey.correlations.len() <= 1;
+        if let Some(mut named) = survey.story.filter(|named| !named.story.state.is_erased()) {
+            preview.headline = bus.take_title(&key.workspace, &mut named).await?.headline;
+        }
+        Ok(preview)
     }
 }

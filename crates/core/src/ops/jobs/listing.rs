@@ -2,6 +2,7 @@
 
 use storybus_protocol::admin::ReplayMembers;
 use storybus_protocol::id::WorkspaceId;
+use storybus_protocol::rights::ReadStory;
 
 use super::chosen::message_ids;
 use super::replay::{range, replay_faults};
@@ -11,8 +12,9 @@ use crate::domain::filter::Filter;
 use crate::domain::job::Work;
 use crate::domain::record::{StoryKey, story_digest};
 use crate::domain::refusal::Refusal;
-use crate::ops::admin::{Actor, not_a_place, refuse_faults};
+use crate::ops::admin::{not_a_place, refuse_faults};
 use crate::ops::refused_by_store;
+use crate::ops::rights::{Principal, WorkspaceHandle};
 use crate::ports::archive::PartLimits;
 use crate::ports::eraser::ErasureScope;
 use crate::ports::page::PageBudget;
@@ -33,62 +35,17 @@ pub struct ArchivePage {
     pub has_gap: bool,
 }
 
-impl Bus {
-    /// Up to `limit` messages after the place `after`. Unlike a replay, it takes a range without an
-    /// end, or one that begins before the archive does, and does not wait for messages that appear late.
-    ///
-    /// # Errors
-    ///
-    /// `404 tenant.not_found`; `400 request.invalid`.
-    pub(crate) async fn message_list(
-        &self,
-        actor: &Actor,
-        tenant: &str,
-        members: &ReplayMembers,
-        after: Option<&str>,
-        limit: usize,
-    ) -> Result<ArchivePage, Refusal> {
-        let mut faults = replay_faults(members);
-        if members.to.is_none() {
-            faults.retain(|fault| fault.path.as_deref() != Some("/to"));
-        }
-        refuse_faults(faults)?;
-        let range = range(members)?;
-        let workspace = self.tenant_get(tenant).await?.id;
-        let after = after.map(|text| Position(text.to_owned()));
-        if after
-            .as_ref()
-            .is_some_and(|at| !self.ports.archive.is_position(at))
-        {
-            return Err(not_a_place());
-        }
-        let work = self.replay_work(tenant, members, range, None).await?;
-        let selection = work.selection(Filter::default());
-        // First, because an erasure that ends during the read is no longer among the unfinished jobs.
-        let erasures = self.unfinished_erasures(&workspace).await?;
-        let mut page = match members.message_ids {
-            Some(_) => {
-                self.list_chosen(&workspace, members, &selection, after, limit)
-                    .await?
-            }
-            None => {
-                self.list_range(&workspace, range, &selection, after, limit)
-                    .await?
-            }
-        };
-        page.messages.retain(|message| {
-            let head = &message.head;
-            !erasures
-                .iter()
-                .any(|scope| scope.covers(&head.attributes, &head.about))
-        });
-        if !page.messages.is_empty() {
-            self.audit_download(actor, "archive", &[tenant], page.messages.len())
-                .await?;
-        }
-        Ok(page)
+/// Checks the selection of a list, and returns its range. Unlike a replay, it needs no end.
+pub fn check_listing(members: &ReplayMembers) -> Result<TimeRange, Refusal> {
+    let mut faults = replay_faults(members);
+    if members.to.is_none() {
+        faults.retain(|fault| fault.path.as_deref() != Some("/to"));
     }
+    refuse_faults(faults)?;
+    range(members)
+}
 
+impl Bus {
     async fn unfinished_erasures(&self, workspace: &WorkspaceId) -> Result<Vec<ErasureScope>, Refusal> {
         let jobs = self.jobs_running(workspace).await?.into_iter();
         let scopes = jobs.filter_map(|job| match job.work {
@@ -156,6 +113,53 @@ impl Bus {
                 break;
             }
             page.messages.push(message);
+        }
+        Ok(page)
+    }
+}
+
+impl WorkspaceHandle<ReadStory> {
+    /// Up to `limit` messages after the place `after`. Unlike a replay, it takes a range without an
+    /// end, or one that begins before the archive does, and does not wait for messages that appear late.
+    ///
+    /// # Errors
+    ///
+    /// `400 request.invalid`.
+    pub async fn message_list(
+        &self,
+        members: &ReplayMembers,
+        after: Option<&str>,
+        limit: usize,
+    ) -> Result<ArchivePage, Refusal> {
+        let Principal { bus, actor, .. } = &self.caller;
+        let (range, workspace) = (check_listing(members)?, self.id());
+        let after = after.map(|text| Position(text.to_owned()));
+        if after
+            .as_ref()
+            .is_some_and(|at| !bus.ports.archive.is_position(at))
+        {
+            return Err(not_a_place());
+        }
+        let work = bus.replay_work(&self.workspace, members, range, None).await?;
+        let selection = work.selection(Filter::default());
+        // First, because an erasure that ends during the read is no longer among the unfinished jobs.
+        let erasures = bus.unfinished_erasures(workspace).await?;
+        let mut page = match members.message_ids {
+            Some(_) => {
+                bus.list_chosen(workspace, members, &selection, after, limit)
+                    .await?
+            }
+            None => bus.list_range(workspace, range, &selection, after, limit).await?,
+        };
+        page.messages.retain(|message| {
+            let head = &message.head;
+            !erasures
+                .iter()
+                .any(|scope| scope.covers(&head.attributes, &head.about))
+        });
+        if !page.messages.is_empty() {
+            bus.audit_download(actor, "archive", &[workspace.as_str()], page.messages.len())
+                .await?;
         }
         Ok(page)
     }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use storybus_protocol::id::{ConnectionId, WorkspaceId};
+use storybus_protocol::rights::ViewQueue;
 
 use super::ReplayMembers;
 use super::latest::WantedSnapshots;
@@ -13,8 +14,8 @@ use crate::domain::filter::Filter;
 use crate::domain::job::{Latest, Work};
 use crate::domain::kill_notice::{is_head_of_erased, is_kill_notice};
 use crate::domain::refusal::Refusal;
-use crate::ops::admin::Actor;
 use crate::ops::refused_by_store;
+use crate::ops::rights::{Principal, QueueHandle};
 use crate::ops::scan::CHUNK;
 use crate::ports::StoreError;
 use crate::ports::archive::HeadQuery;
@@ -50,98 +51,6 @@ pub struct ReplayPreview {
 }
 
 impl Bus {
-    /// Previews a replay. Writes nothing.
-    ///
-    /// # Errors
-    ///
-    /// Those of [`replay_start`](Self::replay_start).
-    pub(crate) async fn replay_preview(
-        &self,
-        actor: &Actor,
-        tenant: &str,
-        consumer: &str,
-        members: &ReplayMembers,
-    ) -> Result<ReplayPreview, Refusal> {
-        let (consumer, work) = self
-            .replay_plan(actor, tenant, consumer, members, self.ports.clock.now())
-            .await?;
-        if let (Role::Consumer(role), Work::Latest(latest)) = (&consumer.role, &work) {
-            return self
-                .latest_preview(
-                    &self.tenant_get(tenant).await?,
-                    &consumer.id,
-                    &role.filter,
-                    latest,
-                )
-                .await;
-        }
-        let (
-            Role::Consumer(role),
-            Some(workspace),
-            &Work::Replay {
-                from, to, ref chosen, ..
-            },
-        ) = (consumer.role, consumer.workspace, &work)
-        else {
-            return Err(Refusal::internal());
-        };
-        let selection = work.selection(role.filter);
-        let selected = |head: &Head| selection.matches(&head.attributes, &head.about);
-        let (range, archive) = (TimeRange { from, to }, &self.ports.archive);
-        let refused = |e| refused_by_store("replay_preview", &e);
-
-        let mut heads = match chosen {
-            Some(chosen) => {
-                let mut heads = self.find_messages(&workspace, &chosen.message_ids, range).await?;
-                heads.retain(|head| chosen.times.contains(&head.published_at));
-                heads
-            }
-            None => {
-                let query = HeadQuery::Range(range, Order::OldestFirst);
-                archive
-                    .heads(&workspace, query, COUNTED + 1)
-                    .await
-                    .map_err(refused)?
-            }
-        };
-        let complete = heads.len() <= COUNTED;
-        heads.truncate(COUNTED);
-        let counted = chosen.as_ref().map_or(heads.len(), |it| it.message_ids.len());
-        heads.retain(selected);
-        let mut types = BTreeMap::new();
-        for head in &heads {
-            *types.entry(head.attributes.message_type.clone()).or_default() += 1;
-        }
-        let count = heads.len();
-        let outdated_story_ids = match complete {
-            true => self
-                .stories_left_outdated(&workspace, &heads)
-                .await
-                .map_err(refused)?,
-            false => None,
-        };
-        let mut last = heads.split_off(SHOWN.min(count));
-        if !complete {
-            last = archive
-                .heads(&workspace, HeadQuery::Range(range, Order::NewestFirst), CHUNK)
-                .await
-                .map_err(refused)?;
-            last.retain(|head| selected(head) && !heads.contains(head));
-            last.reverse();
-        }
-        last.drain(..last.len().saturating_sub(SHOWN));
-        Ok(ReplayPreview {
-            range: Some(range),
-            count,
-            skipped: counted - count,
-            complete,
-            types,
-            first: heads,
-            last,
-            outdated_story_ids,
-        })
-    }
-
     /// `replayed` has the oldest message first. `None`: the stories are too many, or an id is too long.
     async fn stories_left_outdated(
         &self,
@@ -206,5 +115,89 @@ impl Bus {
             }
         }
         Ok(preview)
+    }
+}
+
+impl QueueHandle<ViewQueue> {
+    /// Previews a replay. Writes nothing.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`QueueHandle::replay_start`].
+    pub async fn replay_preview(&self, members: &ReplayMembers) -> Result<ReplayPreview, Refusal> {
+        let Principal { bus, actor, .. } = &self.caller;
+        let (consumer, workspace) = (&self.consumer, &self.workspace.id);
+        let work = bus
+            .replay_plan(actor, &self.workspace, consumer, members, bus.ports.clock.now())
+            .await?;
+        if let (Role::Consumer(role), Work::Latest(latest)) = (&consumer.role, &work) {
+            return bus
+                .latest_preview(&self.workspace, &consumer.id, &role.filter, latest)
+                .await;
+        }
+        let (
+            Role::Consumer(role),
+            &Work::Replay {
+                from, to, ref chosen, ..
+            },
+        ) = (&consumer.role, &work)
+        else {
+            return Err(Refusal::internal());
+        };
+        let selection = work.selection(role.filter.clone());
+        let selected = |head: &Head| selection.matches(&head.attributes, &head.about);
+        let (range, archive) = (TimeRange { from, to }, &bus.ports.archive);
+        let refused = |e| refused_by_store("replay_preview", &e);
+
+        let mut heads = match chosen {
+            Some(chosen) => {
+                let mut heads = bus.find_messages(workspace, &chosen.message_ids, range).await?;
+                heads.retain(|head| chosen.times.contains(&head.published_at));
+                heads
+            }
+            None => {
+                let query = HeadQuery::Range(range, Order::OldestFirst);
+                archive
+                    .heads(workspace, query, COUNTED + 1)
+                    .await
+                    .map_err(refused)?
+            }
+        };
+        let complete = heads.len() <= COUNTED;
+        heads.truncate(COUNTED);
+        let counted = chosen.as_ref().map_or(heads.len(), |it| it.message_ids.len());
+        heads.retain(selected);
+        let mut types = BTreeMap::new();
+        for head in &heads {
+            *types.entry(head.attributes.message_type.clone()).or_default() += 1;
+        }
+        let count = heads.len();
+        let outdated_story_ids = match complete {
+            true => bus
+                .stories_left_outdated(workspace, &heads)
+                .await
+                .map_err(refused)?,
+            false => None,
+        };
+        let mut last = heads.split_off(SHOWN.min(count));
+        if !complete {
+            last = archive
+                .heads(workspace, HeadQuery::Range(range, Order::NewestFirst), CHUNK)
+                .await
+                .map_err(refused)?;
+            last.retain(|head| selected(head) && !heads.contains(head));
+            last.reverse();
+        }
+        last.drain(..last.len().saturating_sub(SHOWN));
+        Ok(ReplayPreview {
+            range: Some(range),
+            count,
+            skipped: counted - count,
+            complete,
+            types,
+            first: heads,
+            last,
+            outdated_story_ids,
+        })
     }
 }

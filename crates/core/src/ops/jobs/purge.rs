@@ -7,6 +7,7 @@ use storybus_protocol::admin::ReplayMembers;
 
 use crate::bus::Bus;
 use crate::domain::archived::TimeRange;
+use crate::domain::connection::Workspace;
 use crate::domain::delivery::QueueKey;
 use crate::domain::refusal::Refusal;
 use crate::domain::time::Millis;
@@ -19,6 +20,7 @@ impl Bus {
     pub(crate) async fn replay_behind_purge(
         &self,
         actor: &Actor,
+        workspace: &Workspace,
         queue: &QueueKey,
         purged_at: Millis,
     ) -> Result<(), Refusal> {
@@ -35,9 +37,7 @@ impl Bus {
             to: Some(range.to.to_rfc3339()),
             ..ReplayMembers::default()
         };
-        let work = self
-            .replay_work(queue.workspace.as_str(), &members, range, None)
-            .await?;
+        let work = self.replay_work(workspace, &members, range, None).await?;
         let queue = (queue.workspace.clone(), Some(queue.consumer.clone()));
         self.job_start(actor, queue, work, None, details(&members), purged_at)
             .await?;

@@ -5,17 +5,16 @@ use std::collections::BTreeSet;
 use storybus_protocol::Violation;
 use storybus_protocol::admin::RedriveMembers;
 use storybus_protocol::id::MessageId;
+use storybus_protocol::rights::Redeliver;
 
-use crate::bus::Bus;
-use crate::domain::dead_letter::reason_digest;
-use crate::domain::dead_letter::{Cause, DeadLetterFilter};
-use crate::domain::delivery::QueueKey;
+use crate::domain::dead_letter::{Cause, DeadLetterFilter, reason_digest};
 use crate::domain::job::{Job, Work};
 use crate::domain::refusal::Refusal;
 use crate::domain::time::{Millis, ceil_millis};
-use crate::ops::admin::{Actor, details, limits, refuse_faults};
+use crate::ops::admin::{details, limits, refuse_faults};
 use crate::ops::pull::MAX_REASON;
 use crate::ops::refused_by_store;
+use crate::ops::rights::{Principal, QueueHandle};
 
 /// The most chosen messages of a redrive.
 pub const MAX_MESSAGE_IDS: usize = 1000;
@@ -131,37 +130,33 @@ impl DeadLetterSelection for RedriveMembers {
     }
 }
 
-impl Bus {
+/// Refuses the member that only a deletion has.
+pub fn check_redrive(members: &RedriveMembers) -> Result<(), Refusal> {
+    match members.only_outdated {
+        Some(_) => Err(Refusal::request_invalid(
+            "/only_outdated",
+            "is not a member of this request",
+        )),
+        None => Ok(()),
+    }
+}
+
+impl QueueHandle<Redeliver> {
     /// Begins a redrive of a consumer's dead letters.
     ///
     /// # Errors
     ///
-    /// `400 request.invalid`, `404 tenant.not_found`, `404 consumer.not_found`, `429 rate.exceeded` when too many jobs are
+    /// `400 request.invalid`, `429 rate.exceeded` when too many jobs are
     /// unfinished.
-    pub(crate) async fn redrive_start(
-        &self,
-        actor: &Actor,
-        tenant: &str,
-        consumer: &str,
-        members: &RedriveMembers,
-    ) -> Result<Job, Refusal> {
+    pub async fn redrive_start(&self, members: &RedriveMembers) -> Result<Job, Refusal> {
+        let Principal { bus, actor, .. } = &self.caller;
         refuse_faults(members.faults())?;
-        if members.only_outdated.is_some() {
-            return Err(Refusal::request_invalid(
-                "/only_outdated",
-                "is not a member of this request",
-            ));
-        }
-        let consumer = self.consumer_get(tenant, consumer).await?;
+        check_redrive(members)?;
         let chosen = members.chosen();
         let total = match &chosen {
             Some(chosen) => u64::try_from(chosen.len()).ok(),
             None => {
-                let queue = QueueKey {
-                    workspace: consumer.workspace.clone().ok_or_else(Refusal::internal)?,
-                    consumer: consumer.id.clone(),
-                };
-                let counts = self.ports.queues.counts(&queue).await;
+                let counts = bus.ports.queues.counts(&self.key).await;
                 let counts = counts.map_err(|e| refused_by_store("redrive_start", &e))?;
                 (!counts.has_more_dead_letters).then_some(counts.dead_lettered)
             }
@@ -174,8 +169,8 @@ impl Bus {
             reason_digest: members.reason.as_deref().map(reason_digest),
             skip_outdated: members.skip_outdated.unwrap_or_default(),
         };
-        let now = self.ports.clock.now();
-        self.delivery_start(actor, &consumer, work, total, details(members), now)
+        let now = bus.ports.clock.now();
+        bus.delivery_start(actor, &self.consumer, work, total, details(members), now)
             .await
     }
 }

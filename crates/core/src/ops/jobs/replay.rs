@@ -5,19 +5,20 @@ use std::time::Duration;
 
 use futures::future::try_join_all;
 use storybus_protocol::Violation;
-use storybus_protocol::admin::ReplayMembers;
+use storybus_protocol::admin::{MAX_STORY_ID, ReplayMembers};
 use storybus_protocol::id::{CorrelationId, MessageId};
+use storybus_protocol::rights::Redeliver;
 
 use crate::bus::Bus;
 use crate::domain::archived::TimeRange;
-use crate::domain::connection::Connection;
+use crate::domain::connection::{Connection, Workspace};
 use crate::domain::job::{ChosenMessages, Job, Latest, Work};
 use crate::domain::refusal::Refusal;
 use crate::domain::time::{Millis, ceil_millis};
 use crate::ops::admin::{Actor, details, limits, refuse_faults};
 use crate::ops::refused_by_store;
+use crate::ops::rights::{Principal, QueueHandle};
 use crate::ops::story::story_key;
-use storybus_protocol::admin::MAX_STORY_ID;
 
 /// The most entries of each list of a replay.
 pub const MAX_SELECTED: usize = 100;
@@ -127,37 +128,16 @@ fn correlation_ids(members: &ReplayMembers) -> Vec<CorrelationId> {
 }
 
 impl Bus {
-    /// Begins a replay to a consumer: of a time range, of chosen messages, or of the last snapshot of each story.
-    ///
-    /// # Errors
-    ///
-    /// `400 request.invalid`, also for a range that is upside down, begins in the future, or begins before the archive does;
-    /// `404 tenant.not_found`, `404 consumer.not_found`, `404 message.not_found` if the archive has none of the chosen messages;
-    /// `429 rate.exceeded` when too many jobs are unfinished.
-    pub(crate) async fn replay_start(
-        &self,
-        actor: &Actor,
-        tenant: &str,
-        consumer: &str,
-        members: &ReplayMembers,
-    ) -> Result<Job, Refusal> {
-        let now = self.ports.clock.now();
-        let (consumer, work) = self.replay_plan(actor, tenant, consumer, members, now).await?;
-        self.delivery_start(actor, &consumer, work, None, details(members), now)
-            .await
-    }
-
-    /// Checks a request, and returns the consumer and the work.
+    /// Checks a request, and returns its work.
     pub(super) async fn replay_plan(
         &self,
         actor: &Actor,
-        tenant: &str,
-        consumer: &str,
+        workspace: &Workspace,
+        consumer: &Connection,
         members: &ReplayMembers,
         now: Millis,
-    ) -> Result<(Connection, Work), Refusal> {
+    ) -> Result<Work, Refusal> {
         refuse_faults(replay_faults(members))?;
-        let consumer = self.consumer_get(tenant, consumer).await?;
         if members.latest == Some(true) {
             let latest = Latest {
                 story_ids: members.story_ids.clone().unwrap_or_default(),
@@ -165,14 +145,13 @@ impl Bus {
                 skip_ended: members.skip_ended.unwrap_or_default(),
                 ..Latest::default()
             };
-            return Ok((consumer, Work::Latest(latest)));
+            return Ok(Work::Latest(latest));
         }
         if members.message_ids.is_some() {
             let (range, chosen) = self
-                .choose_messages(actor, &consumer, members, range(members)?)
+                .choose_messages(actor, consumer, members, range(members)?)
                 .await?;
-            let work = self.replay_work(tenant, members, range, Some(chosen)).await?;
-            return Ok((consumer, work));
+            return self.replay_work(workspace, members, range, Some(chosen)).await;
         }
         let TimeRange { mut from, to } = range(members)?;
         let retention = self.ports.archive.retention();
@@ -220,13 +199,13 @@ impl Bus {
             // A message may have been accepted in this very millisecond.
             to: to.min(Millis(now.0 + 1)),
         };
-        Ok((consumer, self.replay_work(tenant, members, range, None).await?))
+        self.replay_work(workspace, members, range, None).await
     }
 
     /// The replay of a range with the filters of a request.
     pub(super) async fn replay_work(
         &self,
-        tenant: &str,
+        workspace: &Workspace,
         members: &ReplayMembers,
         range: TimeRange,
         chosen: Option<ChosenMessages>,
@@ -234,7 +213,7 @@ impl Bus {
         let story_ids = members.story_ids.clone().unwrap_or_default();
         Ok(Work::Replay {
             event_correlations: match members.with_events {
-                Some(true) => self.correlations_of_stories(tenant, &story_ids).await?,
+                Some(true) => self.correlations_of_stories(workspace, &story_ids).await?,
                 _ => Vec::new(),
             },
             from: range.from,
@@ -248,11 +227,10 @@ impl Bus {
 
     async fn correlations_of_stories(
         &self,
-        tenant: &str,
+        workspace: &Workspace,
         story_ids: &[String],
     ) -> Result<Vec<CorrelationId>, Refusal> {
-        let workspace = self.tenant_get(tenant).await?;
-        let keys: Vec<_> = story_ids.iter().map(|id| story_key(&workspace, id)).collect();
+        let keys: Vec<_> = story_ids.iter().map(|id| story_key(workspace, id)).collect();
         let mut correlations = BTreeSet::new();
         for keys in keys.chunks(SURVEYS_AT_ONCE) {
             let surveys = try_join_all(keys.iter().map(|key| self.survey_story(key, SURVEY_TIME))).await;
@@ -266,5 +244,24 @@ impl Bus {
             return Err(Refusal::request_invalid("/story_ids", why));
         }
         Ok(correlations.into_iter().collect())
+    }
+}
+
+impl QueueHandle<Redeliver> {
+    /// Begins a replay to a consumer: of a time range, of chosen messages, or of the last snapshot of each story.
+    ///
+    /// # Errors
+    ///
+    /// `400 request.invalid`, also for a range that is upside down, begins in the future, or begins before the archive does;
+    /// `404 message.not_found` if the archive has none of the chosen messages;
+    /// `429 rate.exceeded` when too many jobs are unfinished.
+    pub async fn replay_start(&self, members: &ReplayMembers) -> Result<Job, Refusal> {
+        let Principal { bus, actor, .. } = &self.caller;
+        let now = bus.ports.clock.now();
+        let work = bus
+            .replay_plan(actor, &self.workspace, &self.consumer, members, now)
+            .await?;
+        bus.delivery_start(actor, &self.consumer, work, None, details(members), now)
+            .await
     }
 }

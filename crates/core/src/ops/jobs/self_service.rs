@@ -3,14 +3,13 @@
 use serde_json::Value;
 use storybus_protocol::rule;
 
-use super::not_found;
 use crate::bus::Bus;
 use crate::domain::connection::{Connection, Role};
 use crate::domain::job::{Job, Work};
 use crate::domain::refusal::{Refusal, RefusalKind};
 use crate::domain::time::Millis;
 use crate::ops::admin::Actor;
-use crate::ops::{Caller, refused_by_store};
+use crate::ops::refused_by_store;
 use crate::ports::Memo;
 
 fn limit(why: impl Into<String>) -> Refusal {
@@ -64,38 +63,5 @@ impl Bus {
             tracing::warn!(%error, consumer = %consumer.id, "the consumer cannot start a job for 30 s");
         }
         started
-    }
-
-    /// A job that delivers into the caller's queue, whoever started it.
-    ///
-    /// # Errors
-    ///
-    /// `404 job.not_found`, also for the jobs of other consumers.
-    pub(crate) async fn own_job_get(&self, caller: &Caller, job: &str) -> Result<Job, Refusal> {
-        let id = job.parse().map_err(|_| not_found())?;
-        let job = Some(self.job_find(&caller.workspace.id, &id).await?);
-        job.filter(|job| job.consumer.as_ref() == Some(&caller.connection.id))
-            .ok_or_else(not_found)
-    }
-
-    /// Cancels a job that the caller has started.
-    ///
-    /// # Errors
-    ///
-    /// `403 consumer.not_registered` for an operator's job, `404 job.not_found`, `409 job.finished`.
-    pub(crate) async fn own_job_cancel(
-        &self,
-        actor: &Actor,
-        caller: &Caller,
-        job: &str,
-    ) -> Result<Job, Refusal> {
-        if self.own_job_get(caller, job).await?.created_by != caller.connection.id.as_str() {
-            return Err(Refusal::policy(
-                RefusalKind::Forbidden,
-                rule::CONSUMER_NOT_REGISTERED,
-                "an operator has started this job; ask an operator to cancel it",
-            ));
-        }
-        self.job_cancel(actor, caller.workspace.id.as_str(), job).await
     }
 }

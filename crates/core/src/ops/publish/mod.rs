@@ -17,8 +17,10 @@ mod offline;
 mod refused;
 mod unreadable_head;
 
+use crate::ops::rights::{Principal, ProducerHandle};
 use storybus_json::Value;
 use storybus_protocol::answer::{Accepted, Duplicate};
+use storybus_protocol::rights::TryMessage;
 use storybus_protocol::rule;
 
 pub use self::offline::{Validation, Validator};
@@ -119,34 +121,6 @@ impl Bus {
         foreseen.map_err(|refusal| refusal.of_message(check::message_id(text.document.root())))
     }
 
-    /// The same for an operator who tries a producer's message. It does not use up the producer's
-    /// rate.
-    ///
-    /// # Errors
-    ///
-    /// `404 tenant.not_found`, `404 producer.not_found`, and those of [`validate`](Self::validate).
-    pub(crate) async fn validate_as(
-        &self,
-        tenant: &str,
-        producer: &str,
-        request: &PublishRequest,
-    ) -> Result<Published, Refusal> {
-        let mut connection = self.producer_get(tenant, producer).await?;
-        if connection.disabled {
-            let why = "this client is disabled; an operator can enable it";
-            return Err(Refusal::policy(
-                RefusalKind::Forbidden,
-                rule::PRODUCER_NOT_REGISTERED,
-                why,
-            ));
-        }
-        if let Role::Producer(producer) = &mut connection.role {
-            producer.rate = None;
-        }
-        let workspace = self.tenant_get(tenant).await?;
-        self.validate(&Caller::new(workspace, connection), request).await
-    }
-
     /// Takes one from the producer's rate, if it has one.
     async fn rate(&self, caller: &Caller) -> Result<(), Refusal> {
         let Role::Producer(Producer { rate: Some(rate), .. }) = &caller.connection.role else {
@@ -164,5 +138,31 @@ impl Bus {
             .after(now.retry_after(at))),
             Err(error) => Err(refused_by_store("rates.take", &error)),
         }
+    }
+}
+
+impl ProducerHandle<TryMessage> {
+    /// The answer that a publish of this producer would get. It does not use up the producer's
+    /// rate.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`Bus::validate`].
+    pub async fn validate_as(&self, request: &PublishRequest) -> Result<Published, Refusal> {
+        let Principal { bus, .. } = &self.caller;
+        let mut connection = self.producer.clone();
+        if connection.disabled {
+            let why = "this client is disabled; an operator can enable it";
+            return Err(Refusal::policy(
+                RefusalKind::Forbidden,
+                rule::PRODUCER_NOT_REGISTERED,
+                why,
+            ));
+        }
+        if let Role::Producer(producer) = &mut connection.role {
+            producer.rate = None;
+        }
+        let workspace = self.workspace.clone();
+        bus.validate(&Caller::new(workspace, connection), request).await
     }
 }

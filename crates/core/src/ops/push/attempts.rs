@@ -9,17 +9,20 @@ use std::time::Duration;
 
 use storybus_protocol::id::{ConnectionId, MessageId, WorkspaceId};
 use storybus_protocol::push::{PushAttempt, PushResult};
+use storybus_protocol::rights::{Action, ReadQueue, ViewQueue};
 
 use super::endpoint::FinishedAttempt;
 use super::memos::WaitingMessage;
 use super::url_key::hide_url_key;
 use crate::bus::Bus;
+use crate::domain::archived::Archived;
 use crate::domain::delivery::QueueKey;
 use crate::domain::kill_notice::is_kill_notice_id;
 use crate::domain::record::story_digest;
 use crate::domain::refusal::Refusal;
 use crate::domain::webhook::Reply;
 use crate::ops::refused_by_store;
+use crate::ops::rights::{Principal, QueueHandle};
 use crate::ports::{Memo, StoreError};
 
 /// How long an attempt is kept at most.
@@ -151,37 +154,6 @@ impl Bus {
         has_dropped
     }
 
-    /// The latest attempts to push to a consumer, or those at one message. The newest is first.
-    ///
-    /// # Errors
-    ///
-    /// `404 tenant.not_found`, `404 consumer.not_found`.
-    pub(crate) async fn push_attempt_list(
-        &self,
-        workspace: &str,
-        id: &str,
-        message: Option<MessageId>,
-    ) -> Result<Vec<PushAttempt>, Refusal> {
-        let consumer = self.consumer_get(workspace, id).await?;
-        let url = consumer.push().map(|push| push.url.clone());
-        let queue = QueueKey {
-            workspace: consumer.workspace.ok_or_else(Refusal::internal)?,
-            consumer: consumer.id,
-        };
-        let attempts = self.read_attempts(&queue, message, url.is_some()).await;
-        let mut attempts = attempts.map_err(|e| refused_by_store("push_attempt_list", &e))?;
-        // Release 0.3 stored answers with the key, and without a correlation id.
-        for attempt in attempts
-            .iter_mut()
-            .filter(|attempt| attempt.correlation_id.is_none())
-        {
-            if let (Some(answer), Some(url)) = (&mut attempt.answer, &url) {
-                *answer = hide_url_key(answer, url);
-            }
-        }
-        Ok(attempts)
-    }
-
     async fn read_attempts(
         &self,
         queue: &QueueKey,
@@ -258,5 +230,54 @@ impl Bus {
             counts.visible + counts.in_flight > 0 && counts.oldest_at <= one.enqueued_at
         };
         Ok(stored.into_iter().map(|one| one.filter(may_be_there)).collect())
+    }
+}
+
+impl<R> QueueHandle<R> {
+    async fn stored_attempts(&self, message: Option<MessageId>) -> Result<Vec<PushAttempt>, Refusal> {
+        let Principal { bus, .. } = &self.caller;
+        let url = self.consumer.push().map(|push| push.url.clone());
+        let queue = &self.key;
+        let attempts = bus.read_attempts(queue, message, url.is_some()).await;
+        let mut attempts = attempts.map_err(|e| refused_by_store("push_attempt_list", &e))?;
+        // Release 0.3 stored answers with the key, and without a correlation id.
+        for attempt in attempts
+            .iter_mut()
+            .filter(|attempt| attempt.correlation_id.is_none())
+        {
+            if let (Some(answer), Some(url)) = (&mut attempt.answer, &url) {
+                *answer = hide_url_key(answer, url);
+            }
+        }
+        Ok(attempts)
+    }
+}
+
+impl QueueHandle<ViewQueue> {
+    /// The latest attempts to push to the consumer, or those at one message. The newest is first. An answer can
+    /// quote a message, so a viewer gets none.
+    pub async fn push_attempt_list(&self, message: Option<MessageId>) -> Result<Vec<PushAttempt>, Refusal> {
+        let mut attempts = self.stored_attempts(message).await?;
+        if !self.caller.may(Action::ReadQueue, self.key.workspace.as_str()) {
+            attempts.iter_mut().for_each(|attempt| attempt.answer = None);
+        }
+        Ok(attempts)
+    }
+}
+
+impl QueueHandle<ReadQueue> {
+    /// Reads a message that the bus has tried to push to this consumer, if it still has it.
+    pub async fn pushed_message(&self, message: MessageId) -> Result<Option<Archived>, Refusal> {
+        let (bus, attempts) = (&self.caller.bus, self.stored_attempts(Some(message)).await?);
+        if attempts.is_empty() {
+            return Ok(None);
+        }
+        let archived = bus.message_find(&self.workspace.id, message).await?;
+        // A story's last snapshot may outlive the archive.
+        let (None, Some(story)) = (&archived, attempts.iter().find_map(|it| it.story_id.as_ref())) else {
+            return Ok(archived);
+        };
+        let last = bus.snapshot(&self.workspace, story).await.ok();
+        Ok(last.filter(|last| last.head.message_id == message))
     }
 }

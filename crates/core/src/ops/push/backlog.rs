@@ -17,14 +17,8 @@ const PUSH_LINGERS: Duration = Duration::from_secs(300);
 
 impl Bus {
     /// Whether a consumer's queue may have messages.
-    pub(crate) async fn may_have_backlog(&self, tenant: &str, id: &str) -> bool {
-        let (Ok(workspace), Ok(consumer)) = (tenant.parse(), id.parse()) else {
-            return false;
-        };
-        !matches!(
-            self.ports.queues.depth(&QueueKey { workspace, consumer }).await,
-            Ok(0)
-        )
+    pub(crate) async fn may_have_backlog(&self, queue: &QueueKey) -> bool {
+        !matches!(self.ports.queues.depth(queue).await, Ok(0))
     }
 
     /// Receives as the queue would if push, which ended at this time, had never received from it.

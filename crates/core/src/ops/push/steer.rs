@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use serde_json::json;
-use storybus_protocol::id::{CorrelationId, MessageId};
+use storybus_protocol::id::{CorrelationId, MessageId, Parsed};
 use storybus_protocol::push::PushAttempt;
+use storybus_protocol::rights::Redeliver;
 use storybus_protocol::rule;
 
 use super::attempts::{RingPlaces, logged};
@@ -19,6 +20,7 @@ use crate::domain::webhook::Webhook;
 use crate::ops::admin::Actor;
 use crate::ops::admin::push_settings::no_endpoint;
 use crate::ops::refused_by_store;
+use crate::ops::rights::{Principal, QueueHandle};
 use crate::ports::{Memo, StoreError};
 
 /// How long an endpoint has for a test request. A person waits, and so does a gateway.
@@ -37,17 +39,13 @@ pub(crate) fn check_self_service(actor: &Actor, consumer: &Connection) -> Result
 }
 
 impl Bus {
-    fn push_target(&self, actor: &Actor, consumer: Connection) -> Result<(QueueKey, Target), Refusal> {
-        check_self_service(actor, &consumer)?;
+    fn push_target(&self, actor: &Actor, consumer: &Connection) -> Result<Target, Refusal> {
+        check_self_service(actor, consumer)?;
         if !self.settings.pushes {
             let why = "this bus was started without pushes, so it sends and gives up nothing; start it with pushes first";
             return Err(Refusal::request_invalid("", why));
         }
-        let queue = QueueKey {
-            workspace: consumer.workspace.clone().ok_or_else(Refusal::internal)?,
-            consumer: consumer.id.clone(),
-        };
-        Ok((queue, Target::of(consumer).ok_or_else(no_endpoint)?))
+        Target::of(consumer.clone()).ok_or_else(no_endpoint)
     }
 
     async fn audit_push(
@@ -68,6 +66,15 @@ impl Bus {
             .await
     }
 
+    /// Version 4 of RFC 9562.
+    pub(crate) fn random_uuid(&self) -> [u8; 16] {
+        uuid::Builder::from_random_bytes(self.fresh_token().0)
+            .into_uuid()
+            .into_bytes()
+    }
+}
+
+impl QueueHandle<Redeliver> {
     /// Orders what becomes of a message whose push has failed. The pusher carries it out when it next
     /// gets the message: within seconds on one machine, and within a minute on AWS. While the consumer is
     /// paused, the order waits.
@@ -76,34 +83,28 @@ impl Bus {
     ///
     /// `404`, with `message.not_found` unless the message waits; `400 request.invalid` without an endpoint,
     /// and on a bus that was started without pushes.
-    pub(crate) async fn push_order(
-        &self,
-        actor: &Actor,
-        workspace: &str,
-        id: &str,
-        message: &str,
-        order: Order,
-    ) -> Result<(), Refusal> {
-        let consumer = self.consumer_get(workspace, id).await?;
+    pub async fn push_order(&self, message: Parsed<MessageId>, order: Order) -> Result<(), Refusal> {
+        let Principal { bus, actor, .. } = &self.caller;
+        let (consumer, queue, id) = (&self.consumer, &self.key, &self.consumer.id);
         if order == Order::DeadLetter && consumer.push().is_none() {
-            check_self_service(actor, &consumer)?;
+            check_self_service(actor, consumer)?;
             let why = format!(
                 "this consumer pulls, so it has no pushes; if only this message fails, run `storybus message dead-letter {id} MESSAGE`, \
                  or post to …/messages/MESSAGE/dead-letter"
             );
             return Err(Refusal::request_invalid("", why));
         }
-        let (queue, _) = self.push_target(actor, consumer)?;
+        bus.push_target(actor, consumer)?;
         let refused = |e| refused_by_store("push_order", &e);
         let not_waiting = || {
             let why = "no failed push of this message waits in the consumer's queue; see its attempts";
             Refusal::policy(RefusalKind::NotFound, rule::MESSAGE_NOT_FOUND, why)
         };
-        let message: MessageId = message.parse().map_err(|_| not_waiting())?;
-        let waiting = self.waiting_messages(&queue, &[message]).await.map_err(refused)?;
+        let message = message.map_err(|_| not_waiting())?;
+        let waiting = bus.waiting_messages(queue, &[message]).await.map_err(refused)?;
         let placed = PlacedOrder {
             order,
-            at: self.ports.clock.now(),
+            at: bus.ports.clock.now(),
             redelivery: waiting
                 .into_iter()
                 .flatten()
@@ -115,14 +116,14 @@ impl Bus {
             Order::Retry => "push.retry",
             Order::DeadLetter => "push.dead_letter",
         };
-        self.audit_push(actor, action, &queue, message)
+        bus.audit_push(actor, action, queue, message)
             .await
             .map_err(refused)?;
         let memo = Memo::push_order(&queue.consumer, message);
-        let written = memo.put(&*self.ports.memos, &placed, placed.at).await;
+        let written = memo.put(&*bus.ports.memos, &placed, placed.at).await;
         written.map_err(refused)?;
         let news = format!("{message} {}", placed.at.0);
-        self.put_push_memo(&Memo::last_push_order(&queue.consumer), &news)
+        bus.put_push_memo(&Memo::last_push_order(&queue.consumer), &news)
             .await;
         Ok(())
     }
@@ -132,23 +133,19 @@ impl Bus {
     ///
     /// # Errors
     ///
-    /// `404`; `400 request.invalid` without an endpoint, and on a bus that was started without pushes.
-    pub(crate) async fn push_test(
-        &self,
-        actor: &Actor,
-        workspace: &str,
-        id: &str,
-    ) -> Result<PushAttempt, Refusal> {
-        let (queue, target) = self.push_target(actor, self.consumer_get(workspace, id).await?)?;
-        let endpoints = self.test_endpoints.as_ref().ok_or_else(Refusal::internal)?;
-        let message_id = MessageId::from_bytes(self.random_uuid());
-        let audited = self.audit_push(actor, "push.test", &queue, message_id).await;
+    /// `400 request.invalid` without an endpoint, and on a bus that was started without pushes.
+    pub async fn push_test(&self) -> Result<PushAttempt, Refusal> {
+        let Principal { bus, actor, .. } = &self.caller;
+        let (queue, target) = (&self.key, bus.push_target(actor, &self.consumer)?);
+        let endpoints = bus.test_endpoints.as_ref().ok_or_else(Refusal::internal)?;
+        let message_id = MessageId::from_bytes(bus.random_uuid());
+        let audited = bus.audit_push(actor, "push.test", queue, message_id).await;
         audited.map_err(|e| refused_by_store("push_test", &e))?;
-        let (began, sent_at) = (self.ports.clock.now(), self.ports.clock.wall_time());
+        let (began, sent_at) = (bus.ports.clock.now(), bus.ports.clock.wall_time());
         let envelope = json!({
             "som_version": "1.0.0",
             "message_id": message_id,
-            "correlation_id": CorrelationId::from_bytes(self.random_uuid()),
+            "correlation_id": CorrelationId::from_bytes(bus.random_uuid()),
             "message_type": "storybus.test",
             "timestamp": sent_at.to_rfc3339(),
             "originating_system": {"system_id": "storybus", "system_type": "custom"},
@@ -172,20 +169,13 @@ impl Bus {
             &FinishedAttempt {
                 message_id,
                 began,
-                ended: self.ports.clock.now(),
+                ended: bus.ports.clock.now(),
                 reply,
             },
             &target.push.url,
         );
         entry.test = true;
-        RingPlaces::new(self).log(self, &queue, &entry, false).await;
+        RingPlaces::new(bus).log(bus, queue, &entry, false).await;
         Ok(entry)
-    }
-
-    /// Version 4 of RFC 9562.
-    pub(crate) fn random_uuid(&self) -> [u8; 16] {
-        uuid::Builder::from_random_bytes(self.fresh_token().0)
-            .into_uuid()
-            .into_bytes()
     }
 }

@@ -1,53 +1,31 @@
 //! Rights: who may do what, and what each caller sees of a result.
 //!
-//! Other crates reach the operators' operations only through a [`Principal`]. Each of its methods
-//! checks an [`Action`], calls the operation, and removes what this caller may not see. The API and
-//! the console also name an action for each route, to refuse a request before they parse it.
+//! Other crates reach the operators' operations only through the handles of a [`Principal`]. The lookup that
+//! returns a handle checks a right, and the handle's type offers only the operations which that right allows.
+//! The API and the console also check each route's right first, to refuse a request before they parse it.
 
-/// Defines methods that check a right and return the whole result of the operation with their name.
-macro_rules! checked {
-    ($(
-        $(#[$doc:meta])*
-        fn $name:ident($($argument:ident: $type:ty),*) -> $result:ty,
-            needs $action:ident $(in $workspace:ident $(for $consumer:ident)?)? $(, with $actor:ident)?;
-    )*) => {
-        impl Principal {$(
-            $(#[$doc])*
-            pub async fn $name(&self, $($argument: $type),*) -> Result<$result, Refusal> {
-                let [workspace, consumer, ..] = [$($workspace, $($consumer,)?)? "", ""];
-                self.authorize(Action::$action, workspace, consumer)?;
-                self.bus.$name($(&self.$actor,)? $($argument),*).await
-            }
-        )*}
-    };
-}
-
-mod actions;
-mod queues;
-mod registry;
-mod stories;
+mod handles;
+mod redaction;
 
 use storybus_protocol::id::ConnectionId;
-use storybus_protocol::rights::Rights;
+use storybus_protocol::rights::{Action, ManageBus, OwnData, Rights, RoleScope};
 use storybus_protocol::rule;
 
 use super::Caller;
 use super::admin::Actor;
 use super::session::{Access, Session};
 use crate::Bus;
-use crate::domain::connection::{Connection, Role};
+use crate::domain::connection::Role;
 use crate::domain::grants::Grants;
 use crate::domain::refusal::{Refusal, RefusalKind};
-use actions::{OwnData, RoleScope};
 
-pub use actions::Action;
-pub use queues::DeadLetterSummary;
+pub use handles::{BusHandle, OperatorHandle, ProducerHandle, QueueHandle, SecretsHandle, WorkspaceHandle};
 
 /// An authenticated caller. Its methods refuse with `403` what it has no right to.
 #[derive(Clone)]
 pub struct Principal {
-    bus: Bus,
-    actor: Actor,
+    pub(super) bus: Bus,
+    pub(super) actor: Actor,
     access: Access,
 }
 
@@ -70,18 +48,22 @@ impl Bus {
         self.principal(Actor::bus(), Access::Operator(Rights::default().into()))
     }
 
-    /// The operator of an access token, with its entry in the registry.
+    /// The whole bus as its host manages it. Never use it for a request.
+    #[must_use]
+    pub fn registry(&self) -> BusHandle<ManageBus> {
+        BusHandle::unchecked(self.as_host())
+    }
+
+    /// The operator of an access token, with its id.
     ///
     /// # Errors
     ///
     /// `401` or `403` unless the token is that of an enabled operator.
-    pub async fn as_operator(&self, bearer: Option<&str>) -> Result<(Principal, Connection), Refusal> {
+    pub async fn as_operator(&self, bearer: Option<&str>) -> Result<(Principal, ConnectionId), Refusal> {
         let operator = self.operator(bearer).await?;
         let rights = operator.rights().cloned().ok_or_else(Refusal::internal)?;
-        Ok((
-            self.principal(Actor::client(&operator.id), Access::Operator(rights.into())),
-            operator,
-        ))
+        let principal = self.principal(Actor::client(&operator.id), Access::Operator(rights.into()));
+        Ok((principal, operator.id))
     }
 
     /// An authenticated producer or consumer.
@@ -157,7 +139,7 @@ impl Principal {
         &self.bus
     }
 
-    fn grants(&self) -> Result<&Grants, Refusal> {
+    pub(super) fn grants(&self) -> Result<&Grants, Refusal> {
         let limit = match &self.access {
             Access::Operator(grants) => return Ok(grants),
             Access::Producer(_) => "a producer sees only its own messages",

@@ -75,7 +75,7 @@ impl Relay {
             let given_up = work
                 .traffic
                 .iter()
-                .filter(|(_, traffic)| traffic.pause.is_given_up(now, patience))
+                .filter(|(_, traffic)| traffic.state().pause.is_given_up(now, patience))
                 .map(|(target, _)| target.clone())
                 .collect();
             let waits = (self.limits.max_delay, patience);

@@ -76,9 +76,13 @@ impl Relay {
             },
             ..self.policy.clone()
         };
+        let (targets, now) = (self.targets.clone().unwrap_or_default(), self.clock.elapsed());
         let traffic = self.transports.iter().map(|(target, transport)| {
             let dedupes = !transport.memory().is_zero();
-            (target.clone(), Traffic::new(self.concurrency, dedupes))
+            (
+                target.clone(),
+                Traffic::new(self.concurrency, dedupes, targets.state_of(target), now),
+            )
         });
         let has_given_up_database = AtomicBool::new(false);
         let mut run = Run {
@@ -137,7 +141,9 @@ impl Run<'_> {
         let settling = std::mem::take(&mut self.work.back);
         for probe in self.work.probed.drain(..) {
             if let Some(traffic) = self.work.traffic.get_mut(&probe.target) {
-                traffic.pause.probed(probe.result, began);
+                traffic
+                    .state()
+                    .probed(probe.failure.as_ref(), began, relay.wall_time());
             }
         }
         self.apply_restore_checks(began);
@@ -225,7 +231,10 @@ impl Run<'_> {
             .map_or(wait, |next_in| wait.min(next_in));
         let work = &self.work;
         if relay.ends_when_empty {
-            let is_probing = work.traffic.values().any(|it| it.pause.is_probe_under_way())
+            let is_probing = work
+                .traffic
+                .values()
+                .any(|it| it.state().pause.is_probe_under_way())
                 || work.restores.values().any(RestoreWatch::is_running);
             let at_once = (has_more || is_probing || !work.busy.is_empty()).then_some(Duration::ZERO);
             let work_in = [
@@ -236,6 +245,10 @@ impl Run<'_> {
             self.stopping |= self
                 .drain
                 .is_over(settling, work_in.into_iter().flatten().min(), now);
+        }
+        for (target, traffic) in &work.traffic {
+            let change = traffic.state().time_passed(now);
+            change.inspect(|change| relay.observer.target_changed(target, change));
         }
         match &self.recovery_failure {
             Some(failure) => relay.observer.troubled(&failure.error()),

@@ -28,12 +28,12 @@ impl Run<'_> {
         let now = self.relay.clock.elapsed();
         for outage in outages {
             if let Some(traffic) = self.work.traffic.get_mut(&outage.target) {
-                traffic.pause.resume_outage(&outage, now);
+                traffic.state().pause.resume_outage(&outage, now);
             }
         }
         for (target, left) in probes {
             if let Some(traffic) = self.work.traffic.get_mut(&target) {
-                traffic.pause.probe_until(now, now + left);
+                traffic.state().pause.probe_until(now, now + left);
             }
         }
     }
@@ -43,7 +43,7 @@ impl Run<'_> {
         let now = relay.clock.elapsed();
         for (target, transport) in &relay.transports {
             if let Some(traffic) = self.work.traffic.get_mut(target)
-                && traffic.pause.begin_probe(now)
+                && traffic.state().pause.begin_probe(now)
             {
                 self.work.slow += 1;
                 let probe = relay.probe(target, &**transport);

@@ -72,7 +72,7 @@ impl Run<'_> {
                 watch.is_demanded = false;
                 continue;
             }
-            let may_ask = is_relaying && traffic.pause.paused_until(now).is_none();
+            let may_ask = is_relaying && traffic.state().pause.paused_until(now).is_none();
             if watch.is_running() || traffic.under_way > 0 || !(watch.is_demanded || may_ask) {
                 continue;
             }

@@ -9,8 +9,8 @@ use crate::ports::fraction;
 use crate::relay::Relay;
 use crate::relay::attempt::{Made, Standing, millis};
 use crate::relay::goal::Goal;
-use crate::relay::pause::{TargetFailure, TargetFailureKind};
 use crate::relay::probe::FinishedProbe;
+use crate::relay::target::{TargetFailure, TargetFailureKind};
 use crate::relay::traffic::Traffic;
 
 /// What the loop holds.
@@ -66,6 +66,13 @@ impl Work {
         self.slow = self.slow.saturating_sub(usize::from(made.schedule.is_some()));
         if let Some(traffic) = self.traffic.get_mut(&made.target) {
             let id = made.settling.image.id;
+            if let Some(attempt) = &made.answered {
+                let changes =
+                    traffic
+                        .state()
+                        .answered(&made.key, attempt, relay.clock.elapsed(), relay.wall_time());
+                changes.for_each(|change| relay.observer.target_changed(&made.target, &change));
+            }
             match made.sender {
                 Some(Standing::Good) => traffic.delivered(),
                 Some(Standing::Bad(failure)) => {
@@ -103,7 +110,7 @@ impl Work {
         let changes = self
             .traffic
             .values()
-            .map(|traffic| traffic.pause.next_change_in(now));
+            .map(|traffic| traffic.state().pause.next_change_in(now));
         changes.flatten().min()
     }
 }

@@ -21,7 +21,7 @@ impl Relay {
                     .restores
                     .get(target)
                     .is_some_and(RestoreWatch::holds_messages);
-                if awaits_resend || traffic.pause.paused_until(now).is_some() {
+                if awaits_resend || traffic.state().pause.paused_until(now).is_some() {
                     return None;
                 }
                 let schedule = transport.schedule();

@@ -9,6 +9,7 @@ use storybus_core::domain::restore::RestoreRecord;
 use storybus_core::ops::jobs::Stepped;
 use storybus_core::{Bus, Settings};
 use storybus_protocol::admin::OpenItemsGap;
+use storybus_protocol::rights::{EraseStory, ManageWorkspace, Redeliver, ViewWorkspace};
 use storybus_testkit::executor::run;
 use storybus_testkit::simulation::Message;
 use storybus_testkit::suite::sample::{self, Letter};
@@ -103,7 +104,13 @@ async fn check(loss: Loss) {
     let late = world.consumer("c2", &workspace, Filter::default()).await;
     let replay = json!({"from": began.to_rfc3339(), "to": world.now().to_rfc3339(), "story_ids": ["s1"], "with_events": true});
     let replay = serde_json::from_value(replay).unwrap();
-    let job = operator.replay_start("w1", "c2", &replay).await.unwrap();
+    let job = operator
+        .queue("w1", "c2", Redeliver)
+        .await
+        .unwrap()
+        .replay_start(&replay)
+        .await
+        .unwrap();
     let id = job.id.clone();
     assert!(finish(&place, &bus, job).await > 1);
     let replayed = world.drain(&late).await;
@@ -120,12 +127,23 @@ async fn check(loss: Loss) {
     }
 
     for (story, gap, kills) in [("s2", None, 0), ("s1", Some(OpenItemsGap::Expired), 1)] {
-        let status = storybus_inspect::Inspector::new(operator.clone())
-            .story_status("w1", story)
+        let status = storybus_inspect::Inspector::new(operator.workspace("w1", ViewWorkspace).await.unwrap())
+            .story_status(story)
             .await
             .unwrap();
         assert_eq!(status.gap, gap, "{loss:?}: {story}");
-        finish(&place, &bus, operator.erasure_start("w1", story).await.unwrap()).await;
+        finish(
+            &place,
+            &bus,
+            operator
+                .workspace("w1", EraseStory)
+                .await
+                .unwrap()
+                .erasure_start(story)
+                .await
+                .unwrap(),
+        )
+        .await;
         assert_eq!(world.drain(&crime_desk).await.len(), kills, "{loss:?}: {story}");
     }
     place.store.close().await;
@@ -161,14 +179,32 @@ fn closing_ends_the_doubt_after_a_restore_but_not_after_a_repair() {
 
             let operator = bus.as_host();
             if is_closed {
-                operator.restore_close("w1").await.unwrap();
+                operator
+                    .workspace("w1", ManageWorkspace)
+                    .await
+                    .unwrap()
+                    .restore_close()
+                    .await
+                    .unwrap();
             }
-            let status = storybus_inspect::Inspector::new(operator.clone())
-                .story_status("w1", "s1")
-                .await
-                .unwrap();
+            let status =
+                storybus_inspect::Inspector::new(operator.workspace("w1", ViewWorkspace).await.unwrap())
+                    .story_status("s1")
+                    .await
+                    .unwrap();
             assert_eq!(status.gap.is_some(), is_repair);
-            finish(&place, &bus, operator.erasure_start("w1", "s1").await.unwrap()).await;
+            finish(
+                &place,
+                &bus,
+                operator
+                    .workspace("w1", EraseStory)
+                    .await
+                    .unwrap()
+                    .erasure_start("s1")
+                    .await
+                    .unwrap(),
+            )
+            .await;
             assert_eq!(world.drain(&crime_desk).await.len(), kills);
             place.store.close().await;
         });

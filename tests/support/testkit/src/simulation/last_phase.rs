@@ -26,6 +26,7 @@ use storybus_core::ports::EngineStores;
 use storybus_core::ports::archive::HeadQuery;
 use storybus_core::{Bus, Settings};
 use storybus_protocol::id::{JobId, MessageId};
+use storybus_protocol::rights::{CancelJob, ControlQueue, Redeliver};
 
 use super::{Choices, Message};
 use crate::faulty::{self, Call, Director, Fault, Plan};
@@ -231,8 +232,20 @@ impl Newsroom {
         };
         let host = self.plain_bus().as_host();
         let job = match redrive.skip_outdated {
-            Some(_) => host.redrive_start("w1", "c1", &redrive).await,
-            None => host.replay_start("w1", "c1", &replay).await,
+            Some(_) => {
+                host.queue("w1", "c1", Redeliver)
+                    .await
+                    .unwrap()
+                    .redrive_start(&redrive)
+                    .await
+            }
+            None => {
+                host.queue("w1", "c1", Redeliver)
+                    .await
+                    .unwrap()
+                    .replay_start(&replay)
+                    .await
+            }
         };
         let job = job.unwrap();
         self.script.lock().unwrap().jobs.push(job.id.clone());
@@ -291,7 +304,12 @@ impl Director for Newsroom {
                     let jobs = self.script.lock().unwrap().jobs.clone();
                     let (host, job) = (self.plain_bus().as_host(), &jobs[self.pick(jobs.len())]);
                     // The job may be over.
-                    let _ = host.job_cancel("w1", job.as_str()).await;
+                    let _ = host
+                        .workspace("w1", CancelJob)
+                        .await
+                        .unwrap()
+                        .job_cancel(job.as_str().parse())
+                        .await;
                 }
                 6 => (self.publish(story, Plan::new().next(Call::Publish, Fault::StopBefore))).await,
                 7 => (self.publish(story, Plan::new().next(Call::Publish, Fault::StopAfter))).await,
@@ -362,7 +380,12 @@ pub async fn check(
             ..ConsumerMembers::default()
         };
         let host = newsroom.plain_bus().as_host();
-        host.consumer_update("w1", "c1", &members).await.unwrap();
+        host.queue("w1", "c1", ControlQueue)
+            .await
+            .unwrap()
+            .consumer_update(&members)
+            .await
+            .unwrap();
     }
 
     let (earlier, mut jobs) = (newsroom.published().await, Vec::new());

@@ -25,6 +25,7 @@ use storybus_core::ops::publish::PublishRequest;
 use storybus_core::ports::archive::HeadQuery;
 use storybus_core::ports::{Connections, Jobs, Queues, Workspaces};
 use storybus_core::{Bus, Settings};
+use storybus_protocol::rights::{EraseStory, ReadStory, Redeliver};
 
 use super::{Choices, Message};
 use crate::faulty::{self, Call, Director, Fault, Plan};
@@ -121,8 +122,16 @@ impl Newsroom {
             ..ReplayMembers::default()
         };
         let bus = self.bus(Arc::new(Plan::new()));
-        self.finish(&bus.as_host().replay_start("w1", "c1", &latest).await.unwrap())
-            .await;
+        self.finish(
+            &bus.as_host()
+                .queue("w1", "c1", Redeliver)
+                .await
+                .unwrap()
+                .replay_start(&latest)
+                .await
+                .unwrap(),
+        )
+        .await;
         self.check_kill(storage, seed).await;
     }
 
@@ -262,7 +271,14 @@ pub async fn replay_latest(storage: Storage, seed: u64) -> Counts {
         ..ReplayMembers::default()
     };
     let bus = newsroom.bus(Arc::new(Plan::new()));
-    let job = bus.as_host().replay_start("w1", "c1", &latest).await.unwrap();
+    let job = bus
+        .as_host()
+        .queue("w1", "c1", Redeliver)
+        .await
+        .unwrap()
+        .replay_start(&latest)
+        .await
+        .unwrap();
     newsroom.finish(&job).await;
 
     let (queue, taken) = (job.queue().unwrap(), memory.taken());
@@ -305,7 +321,14 @@ pub async fn replay_latest(storage: Storage, seed: u64) -> Counts {
 pub async fn erase(storage: Storage, seed: u64) {
     let newsroom = Newsroom::new(storage, seed).await;
     let bus = newsroom.bus(Arc::new(Plan::new()));
-    let job = bus.as_host().erasure_start("w1", "s0").await.unwrap();
+    let job = bus
+        .as_host()
+        .workspace("w1", EraseStory)
+        .await
+        .unwrap()
+        .erasure_start("s0")
+        .await
+        .unwrap();
     newsroom.finish(&job).await;
     // On AWS a snapshot that was on its way is archived after the first pass.
     let outlasts_late_snapshots =
@@ -339,8 +362,8 @@ pub async fn erase(storage: Storage, seed: u64) {
         Vec::from_iter(others.iter().map(|it| it.message_id)),
         "{storage:?}, seed {seed}"
     );
-    let host = bus.as_host();
-    assert!(host.snapshot("w1", "s0").await.is_err() && host.snapshot("w1", "s1").await.is_ok());
+    let workspace = bus.as_host().workspace("w1", ReadStory).await.unwrap();
+    assert!(workspace.snapshot("s0").await.is_err() && workspace.snapshot("s1").await.is_ok());
 }
 
 /// Erases a story on AWS, where a snapshot that was on its way reaches the topic after the first
@@ -356,7 +379,14 @@ pub async fn erase_before_a_late_snapshot(seed: u64) -> bool {
         .next(Call::Publish, Fault::StopBefore);
     newsroom.publish(0, late.clone()).await;
     let bus = newsroom.bus(Arc::new(Plan::new()));
-    let job = bus.as_host().erasure_start("w1", "s0").await.unwrap();
+    let job = bus
+        .as_host()
+        .workspace("w1", EraseStory)
+        .await
+        .unwrap()
+        .erasure_start("s0")
+        .await
+        .unwrap();
     for _ in 0..seed % 8 {
         bus.job_step(&job.id).await.unwrap();
         newsroom.clock.advance(Duration::from_secs(1));

@@ -12,6 +12,7 @@ use storybus_core::ops::jobs::{RedriveMembers, ReplayMembers, StepFailed, Steppe
 use storybus_core::ports::{Archive, Connections, DeadLetters, Jobs, QueueControl};
 use storybus_core::{Bus, Settings};
 use storybus_protocol::id::JobId;
+use storybus_protocol::rights::{CancelJob, Redeliver};
 
 use super::scenario::{Ask, HALF_A_STEP, Scenario};
 use crate::clock::FakeClock;
@@ -161,7 +162,14 @@ impl Simulation {
                         },
                         ..RedriveMembers::default()
                     };
-                    run(self.bus.as_host().redrive_start(tenant, consumer, &members))
+                    run(async {
+                        self.bus
+                            .as_host()
+                            .queue(tenant, consumer, Redeliver)
+                            .await?
+                            .redrive_start(&members)
+                            .await
+                    })
                 }
                 Ask::Replay { from, to, even } => {
                     let at = |n: u64| {
@@ -174,7 +182,14 @@ impl Simulation {
                         message_types: even.then(|| vec!["even.*".to_owned()]),
                         ..ReplayMembers::default()
                     };
-                    run(self.bus.as_host().replay_start(tenant, consumer, &members))
+                    run(async {
+                        self.bus
+                            .as_host()
+                            .queue(tenant, consumer, Redeliver)
+                            .await?
+                            .replay_start(&members)
+                            .await
+                    })
                 }
             };
             match made {
@@ -287,7 +302,14 @@ impl Simulation {
         match event {
             Event::Cancel(job) => {
                 let (tenant, id) = (self.queue.workspace.to_string(), self.jobs[job].to_string());
-                let cancelled = run(self.bus.as_host().job_cancel(&tenant, &id));
+                let cancelled = run(async {
+                    self.bus
+                        .as_host()
+                        .workspace(&tenant, CancelJob)
+                        .await?
+                        .job_cancel(id.parse())
+                        .await
+                });
                 if cancelled.is_ok() {
                     self.cancelled.push(job);
                 }

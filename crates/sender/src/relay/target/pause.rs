@@ -20,9 +20,10 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::outage::GatewayFailures;
-use crate::outbox::GatewayOutage;
 use storybus_client::retry::Limits;
+
+use super::gateway::GatewayFailures;
+use crate::outbox::GatewayOutage;
 
 /// So many messages in a row may find no connection, or get an ambiguous refusal, before a pause.
 const FAILURES_TO_PAUSE: usize = 5;
@@ -35,7 +36,7 @@ const FIRST_PROBE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// What a failed attempt says about its target.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum TargetFailureKind {
+pub(in crate::relay) enum TargetFailureKind {
     /// It refuses the sender.
     Refused,
     /// It refuses the sender, or perhaps this message alone.
@@ -58,16 +59,16 @@ pub(super) enum TargetFailureKind {
 
 /// A failed attempt. `requested` and `limits` give the length of a pause.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct TargetFailure {
-    pub(super) kind: TargetFailureKind,
-    pub(super) began: Duration,
-    pub(super) requested: Option<Duration>,
-    pub(super) limits: Limits,
+pub(in crate::relay) struct TargetFailure {
+    pub(in crate::relay) kind: TargetFailureKind,
+    pub(in crate::relay) began: Duration,
+    pub(in crate::relay) requested: Option<Duration>,
+    pub(in crate::relay) limits: Limits,
 }
 
 /// How a probe has ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum ProbeResult {
+pub(in crate::relay) enum ProbeResult {
     Succeeded,
     /// `requested` is the wait that a rate limit asks for, or zero.
     Failed {
@@ -138,7 +139,7 @@ struct FailureStreak {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct TargetPause {
+pub(in crate::relay) struct TargetPause {
     state: PauseState,
     streak: FailureStreak,
     /// These are counted apart, so that a rate limit does not hide the failures between them.
@@ -147,16 +148,25 @@ pub(super) struct TargetPause {
     last_pause_at: Duration,
     /// If so, the URL and the credentials have worked.
     has_delivered: bool,
+    /// When the run began. An earlier attempt had the settings of the relay that this one replaces.
+    run_began: Duration,
 }
 
 impl TargetPause {
+    pub(super) fn since(run_began: Duration) -> Self {
+        Self {
+            run_began,
+            ..Self::default()
+        }
+    }
+
     /// Whether a failure is the first of the attempts that were under way together.
-    pub(super) fn is_news(&self, failure: &TargetFailure) -> bool {
+    pub(in crate::relay) fn is_news(&self, failure: &TargetFailure) -> bool {
         self.state == PauseState::Open || failure.began >= self.last_pause_at
     }
 
     /// Notes that the target has taken a message, or said something final about it.
-    pub(super) fn delivered(&mut self) {
+    pub(in crate::relay) fn delivered(&mut self) {
         self.has_delivered = true;
         self.streak = FailureStreak::default();
         self.throttles = FailureStreak::default();
@@ -172,13 +182,16 @@ impl TargetPause {
     }
 
     /// Notes a failure. Returns how long the target pauses for it, if it does.
-    pub(super) fn failed(
+    pub(in crate::relay) fn failed(
         &mut self,
         id: i64,
         failure: &TargetFailure,
         now: Duration,
         fraction: f64,
     ) -> Option<Duration> {
+        if failure.began < self.run_began {
+            return None;
+        }
         let length = self.count(id, failure, now, fraction);
         match failure.kind {
             TargetFailureKind::GatewayDoubt => self.probe_until(now, now + failure.limits.max_delay),
@@ -325,7 +338,7 @@ impl TargetPause {
     }
 
     /// Goes on where an earlier process has stopped.
-    pub(super) fn resume_outage(&mut self, outage: &GatewayOutage, now: Duration) {
+    pub(in crate::relay) fn resume_outage(&mut self, outage: &GatewayOutage, now: Duration) {
         self.gateway = GatewayFailures::Outage {
             noticed_at: now,
             earlier: outage.duration,
@@ -342,7 +355,7 @@ impl TargetPause {
     }
 
     /// After a doubt: sends no message until a probe succeeds, or until `ends_at`.
-    pub(super) fn probe_until(&mut self, now: Duration, ends_at: Duration) {
+    pub(in crate::relay) fn probe_until(&mut self, now: Duration, ends_at: Duration) {
         self.begin_probing(Probing {
             reason: PauseReason::Doubt,
             next_at: Some(now),
@@ -359,7 +372,7 @@ impl TargetPause {
     }
 
     /// Whether a probe is due. If so, it counts as under way until [`probed`](Self::probed).
-    pub(super) fn begin_probe(&mut self, now: Duration) -> bool {
+    pub(in crate::relay) fn begin_probe(&mut self, now: Duration) -> bool {
         match &mut self.state {
             PauseState::Probing(probing) if probing.next_at.is_some_and(|at| at <= now) => {
                 probing.next_at = None;
@@ -369,7 +382,7 @@ impl TargetPause {
         }
     }
 
-    pub(super) fn probed(&mut self, result: ProbeResult, now: Duration) {
+    pub(in crate::relay) fn probed(&mut self, result: ProbeResult, now: Duration) {
         let PauseState::Probing(probing) = &mut self.state else {
             return;
         };
@@ -391,12 +404,12 @@ impl TargetPause {
         }
     }
 
-    pub(super) fn is_probe_under_way(&self) -> bool {
+    pub(in crate::relay) fn is_probe_under_way(&self) -> bool {
         matches!(self.state, PauseState::Probing(Probing { next_at: None, .. }))
     }
 
     /// Until when no message is sent, at the latest. `None`: the target does not pause.
-    pub(super) fn paused_until(&self, now: Duration) -> Option<Duration> {
+    pub(in crate::relay) fn paused_until(&self, now: Duration) -> Option<Duration> {
         match self.state {
             PauseState::Open => None,
             PauseState::Paused { until, .. } => (until > now).then_some(until),
@@ -405,7 +418,7 @@ impl TargetPause {
     }
 
     /// How long until the pause ends, or a probe is due.
-    pub(super) fn next_change_in(&self, now: Duration) -> Option<Duration> {
+    pub(in crate::relay) fn next_change_in(&self, now: Duration) -> Option<Duration> {
         let at = match self.state {
             PauseState::Probing(probing) => probing.next_at,
             _ => self.paused_until(now),
@@ -414,7 +427,7 @@ impl TargetPause {
     }
 
     /// Whether the target gets one message at a time. A first throttle only narrows the `window`.
-    pub(super) fn is_on_trial(&self, window: usize) -> bool {
+    pub(in crate::relay) fn is_on_trial(&self, window: usize) -> bool {
         match self.state {
             PauseState::Open => false,
             PauseState::Paused {
@@ -426,14 +439,14 @@ impl TargetPause {
     }
 
     /// Whether the messages that failed may have caused the pause, so that their neighbours would fail too.
-    pub(super) fn may_be_caused_by_messages(&self) -> bool {
+    pub(in crate::relay) fn may_be_caused_by_messages(&self) -> bool {
         self.gateway.is_outage()
             || self.throttles.pauses > 0
             || (self.streak.pauses > 0 && self.streak.reason != Some(PauseReason::Outage))
     }
 
     /// Whether a caller that waits no longer than `patience` for a throttle should stop waiting.
-    pub(super) fn is_given_up(&self, now: Duration, patience: Duration) -> bool {
+    pub(in crate::relay) fn is_given_up(&self, now: Duration, patience: Duration) -> bool {
         match self.state {
             PauseState::Open => false,
             PauseState::Probing(probing) => probing.interval > FIRST_PROBE_INTERVAL,

@@ -1,26 +1,38 @@
 //! The table of rights.
 
-use storybus_protocol::rights::OperatorRole;
+use super::OperatorRole;
 
 /// Where an operator needs its role.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum RoleScope {
+pub enum RoleScope {
     /// In the workspace of the request.
     Workspace,
     /// In any workspace. The result leaves out the others.
     AnyWorkspace,
+    /// In all workspaces, also in future ones.
     AllWorkspaces,
 }
 
 /// The clients of a workspace that may act on their own data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum OwnData {
+pub enum OwnData {
+    /// None of them.
     NoClient,
     /// The consumer that the request names.
     NamedConsumer,
+    /// Each consumer.
     Consumers,
+    /// Each producer.
     Producers,
+    /// Each producer and each consumer.
     AllClients,
+}
+
+/// An [`Action`] as a type. A handle of the core has the right that was checked in its type, so that it
+/// offers only the operations which that right allows.
+pub trait Right: Copy + Default + Send + Sync + 'static {
+    /// The same as a value.
+    const ACTION: Action;
 }
 
 macro_rules! actions {
@@ -32,12 +44,24 @@ macro_rules! actions {
         }
 
         impl Action {
-            pub(super) fn requirement(self) -> (OperatorRole, RoleScope, OwnData) {
+            /// The role that an operator needs, where it needs it, and the clients that need none.
+            #[must_use]
+            pub fn requirement(self) -> (OperatorRole, RoleScope, OwnData) {
                 match self {
                     $(Self::$action => (OperatorRole::$role, RoleScope::$scope, OwnData::$own),)*
                 }
             }
         }
+
+        $(
+            $(#[$doc])*
+            #[derive(Debug, Clone, Copy, Default)]
+            pub struct $action;
+
+            impl Right for $action {
+                const ACTION: Action = Action::$action;
+            }
+        )*
     };
 }
 

@@ -17,7 +17,7 @@ const LONGEST_TRIAL_INTERVAL_IF_CERTAIN: Duration = Duration::from_mins(15);
 
 /// The failures at a gateway since the partner itself last answered.
 #[derive(Debug)]
-pub(super) enum GatewayFailures {
+pub(in crate::relay) enum GatewayFailures {
     /// Of these messages.
     Few(BTreeSet<i64>),
     Outage {
@@ -36,7 +36,7 @@ impl Default for GatewayFailures {
 }
 
 impl GatewayFailures {
-    pub(super) fn note(&mut self, id: i64, now: Duration) {
+    pub(in crate::relay) fn note(&mut self, id: i64, now: Duration) {
         let (Self::Few(messages) | Self::Outage { messages, .. }) = self;
         if messages.len() < MESSAGES_OF_CERTAIN_OUTAGE {
             messages.insert(id);
@@ -52,12 +52,12 @@ impl GatewayFailures {
         }
     }
 
-    pub(super) fn is_outage(&self) -> bool {
+    pub(in crate::relay) fn is_outage(&self) -> bool {
         matches!(self, Self::Outage { .. })
     }
 
     /// How long only probes are sent, from a failure at this time on. `None`: there is no outage.
-    pub(super) fn trial_interval(&self, now: Duration) -> Option<Duration> {
+    pub(in crate::relay) fn trial_interval(&self, now: Duration) -> Option<Duration> {
         let Self::Outage {
             noticed_at,
             earlier,

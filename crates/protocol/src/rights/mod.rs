@@ -1,10 +1,14 @@
 //! What an operator may do, and in which workspaces.
 
+mod actions;
+
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
 use crate::id::WorkspaceId;
+
+pub use actions::*;
 
 /// The role of an operator. Each role includes those before it.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
