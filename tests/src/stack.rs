@@ -136,12 +136,9 @@ impl Stack {
             ..ConsumerMembers::default()
         };
         let host = self.bus.as_host();
-        let made = host
-            .workspace(self.workspace.as_str(), ManageWorkspace)
-            .await
-            .unwrap()
-            .consumer_create(&members);
-        made.await.unwrap().written.connection.id
+        let workspace = host.workspace(self.workspace.as_str(), ManageWorkspace).await;
+        let made = workspace.unwrap().consumer_create(&members).await;
+        made.unwrap().written.connection.id
     }
 
     /// A consumer's queue.

@@ -7,8 +7,9 @@ use storybus_core::domain::refusal::Refusal;
 use storybus_core::domain::time::Millis;
 use storybus_core::ops::Caller;
 use storybus_core::ops::admin::MAX_PAGE;
+use storybus_core::ops::rights::Access;
 use storybus_core::ops::rights::{Principal, QueueHandle, WorkspaceHandle};
-use storybus_core::ops::session::{Access, Session};
+use storybus_core::ops::session::Session;
 use storybus_inspect::Inspector;
 use storybus_protocol::rights::{Action, OperatorRole, Right, ViewAccount};
 

@@ -165,13 +165,13 @@ fn attempts(api: &Api, consumer: &QueueAccess, message_id: Option<&str>, json: b
         (command("push attempts"), "show the whole answers to this message"),
         (command("push retry"), "send it again now"),
     ];
-    match (judged, consumer) {
+    match (judged, &consumer.settings) {
         (Some(judged), _) => steps.extend(consumer.commands(api).steps_for(&judged)),
-        (None, Operator(..)) => steps.push((
+        (None, Some(_)) => steps.push((
             format!("storybus message show {message}{}", api.carried),
             "show whether this message is at fault",
         )),
-        (None, Own(..)) => {}
+        (None, None) => {}
     }
     output::next(&steps[usize::from(message_id.is_some())..])
 }

@@ -1,5 +1,6 @@
 //! What the bus does, one module a verb.
 
+mod actor;
 pub mod admin;
 mod authorise;
 pub mod calls;

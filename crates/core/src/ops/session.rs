@@ -22,7 +22,7 @@ use crate::domain::connection::{Connection, Credential, Role};
 use crate::domain::grants::Grants;
 use crate::domain::refusal::{Refusal, RefusalKind};
 use crate::domain::time::Millis;
-use crate::ops::rights::{BusHandle, Principal};
+use crate::ops::rights::{Access, BusHandle, Principal};
 use crate::ports::{Memo, StoreError};
 
 /// How long a session lasts: one shift.
@@ -63,17 +63,6 @@ pub struct Session {
     id: String,
 }
 
-/// What a session may do.
-#[derive(Debug, Clone)]
-pub enum Access {
-    /// What an operator with these roles may do.
-    Operator(Grants),
-    /// See and send the messages of this producer.
-    Producer(Box<Caller>),
-    /// See and repair the queue of this consumer.
-    Consumer(Box<Caller>),
-}
-
 #[derive(Clone, Serialize, Deserialize)]
 struct Claims {
     iss: String,
@@ -109,6 +98,12 @@ pub(crate) struct StoredTicket {
 }
 
 impl Bus {
+    /// A person who is signed in to the console.
+    #[must_use]
+    pub fn as_person(&self, session: &Session) -> Principal {
+        self.principal(session.actor.clone(), session.access.clone())
+    }
+
     /// Begins a session for a client.
     ///
     /// # Errors

@@ -42,7 +42,7 @@ macro_rules! endpoints {
                     #[cfg(feature = "schema")]
                     comment: concat!($($doc, "\n"),+),
                     #[cfg(feature = "schema")]
-                    schemas: $crate::schema::of_endpoint::<Self>,
+                    schemas: $crate::endpoint::schema::of_endpoint::<Self>,
                     $($member: $value,)*
                     ..$crate::endpoint::Declaration::DEFAULT
                 };
@@ -65,6 +65,8 @@ mod publish;
 mod pull;
 mod push;
 mod query;
+#[cfg(feature = "schema")]
+mod schema;
 mod secrets;
 mod stories;
 mod workspaces;

@@ -233,7 +233,7 @@ pub struct StoryListQuery {
     /// Only stories with this mark. `interrupted_and_refused` selects those with both marks. A page may
     /// then be short and still have a `next`.
     #[serde(deserialize_with = "mark", serialize_with = "mark_name")]
-    #[cfg_attr(feature = "schema", schemars(with = "Option<crate::schema::Mark>"))]
+    #[cfg_attr(feature = "schema", schemars(with = "Option<super::schema::Mark>"))]
     pub mark: Option<StoryTrouble>,
 }
 

@@ -33,7 +33,6 @@ mod warnings;
 mod workspaces;
 
 use serde_json::{Map, Value};
-use storybus_protocol::id::ConnectionId;
 use storybus_protocol::{Violation, rule};
 
 use super::refused_by_store;
@@ -46,6 +45,7 @@ use crate::ports::StoreError;
 use crate::ports::audit::AuditEntry;
 use crate::ports::workspaces::RegistryError;
 
+pub use super::actor::Actor;
 pub use audit::AuditPage;
 pub use connections::{Issued, NewSecret, settings_of};
 pub use consumers::{Settling, right_to_change};
@@ -91,61 +91,12 @@ pub trait Members: serde::Serialize + serde::de::DeserializeOwned {
     }
 }
 
-/// Who does it, for the audit.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Actor {
-    id: String,
-    /// Who uses the console.
-    person: Option<String>,
-    /// The version of a client or a workspace on which its change is based.
-    pub(crate) based_on: Option<u64>,
-}
-
 impl Actor {
-    /// The bus itself: what it does on its own behalf, as on its first start.
-    #[must_use]
-    pub fn bus() -> Self {
-        Self {
-            id: "storybus".to_owned(),
-            person: None,
-            based_on: None,
-        }
-    }
-
-    /// Its name in the audit.
-    pub(crate) fn name(&self) -> &str {
-        &self.id
-    }
-
-    /// Any client.
-    #[must_use]
-    pub fn client(client: &ConnectionId) -> Self {
-        Self {
-            id: client.to_string(),
-            person: None,
-            based_on: None,
-        }
-    }
-
-    /// Whether it is this client, at the API or in the console.
-    pub(crate) fn is(&self, client: &ConnectionId) -> bool {
-        self.id == client.as_str()
-    }
-
     /// Refuses a change that is based on another version.
     fn check_version(&self, stored: u64) -> Result<(), Refusal> {
         match self.based_on {
             Some(version) if version != stored => Err(changed_meanwhile()),
             _ => Ok(()),
-        }
-    }
-
-    /// A person who is signed in to the console.
-    pub(crate) fn in_console(id: String, person: String) -> Self {
-        Self {
-            id,
-            person: Some(person),
-            based_on: None,
         }
     }
 }

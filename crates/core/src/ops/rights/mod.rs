@@ -12,14 +12,24 @@ use storybus_protocol::rights::{Action, ManageBus, OwnData, Rights, RoleScope};
 use storybus_protocol::rule;
 
 use super::Caller;
-use super::admin::Actor;
-use super::session::{Access, Session};
+use super::actor::Actor;
 use crate::Bus;
 use crate::domain::connection::Role;
 use crate::domain::grants::Grants;
 use crate::domain::refusal::{Refusal, RefusalKind};
 
 pub use handles::{BusHandle, OperatorHandle, ProducerHandle, QueueHandle, SecretsHandle, WorkspaceHandle};
+
+/// What a caller may do.
+#[derive(Debug, Clone)]
+pub enum Access {
+    /// What an operator with these roles may do.
+    Operator(Grants),
+    /// See and send the messages of this producer.
+    Producer(Box<Caller>),
+    /// See and repair the queue of this consumer.
+    Consumer(Box<Caller>),
+}
 
 /// An authenticated caller. Its methods refuse with `403` what it has no right to.
 #[derive(Clone)]
@@ -34,7 +44,7 @@ fn forbidden(why: impl Into<String>) -> Refusal {
 }
 
 impl Bus {
-    fn principal(&self, actor: Actor, access: Access) -> Principal {
+    pub(super) fn principal(&self, actor: Actor, access: Access) -> Principal {
         Principal {
             bus: self.clone(),
             actor,
@@ -74,12 +84,6 @@ impl Bus {
             Role::Consumer(_) => self.principal(actor, Access::Consumer(Box::new(caller))),
             _ => self.principal(actor, Access::Producer(Box::new(caller))),
         }
-    }
-
-    /// A person who is signed in to the console.
-    #[must_use]
-    pub fn as_person(&self, session: &Session) -> Principal {
-        self.principal(session.actor.clone(), session.access.clone())
     }
 }
 
