@@ -3,7 +3,8 @@
 
     bench/batches.py target/dist/storybus [MESSAGES]
 
-The client is `storybus publish`. A line break in each envelope makes it send them singly.
+The client is `storybus publish`. A line break in each envelope makes it send them singly,
+with different stories side by side.
 """
 
 import json

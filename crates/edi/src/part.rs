@@ -5,6 +5,9 @@ use storybus_sender::message::PayloadHash;
 use crate::document_name;
 use crate::format::mime::Entity;
 
+/// Room for boundaries, headers and padding, so that a large body is not copied when they are added.
+const SPARE_BYTES: usize = 4096;
+
 /// A MIME entity under construction.
 pub(crate) struct Part {
     headers: Vec<(String, String)>,
@@ -26,7 +29,7 @@ impl Part {
         // Content cannot contain its own hash.
         let [first, second] = parts.map(|part| PayloadHash::of(part).to_string());
         let boundary = format!("storybus-{first:.24}{second:.24}");
-        let mut body = Vec::new();
+        let mut body = Vec::with_capacity(parts[0].len() + parts[1].len() + SPARE_BYTES);
         for part in parts {
             for piece in [b"--", boundary.as_bytes(), b"\r\n", part, b"\r\n"] {
                 body.extend_from_slice(piece);
@@ -50,6 +53,15 @@ impl Part {
             "Content-Disposition",
             format!("attachment; {}", document_name::parameter("filename", file)),
         )
+    }
+
+    /// [`to_bytes`](Self::to_bytes) without a second copy of the body.
+    pub(crate) fn into_bytes(self) -> Vec<u8> {
+        let Self { headers, mut body } = self;
+        let head = Entity { headers, body: &[] }.to_bytes();
+        body.reserve_exact(head.len());
+        body.splice(..0, head);
+        body
     }
 
     pub(crate) fn to_bytes(&self) -> Vec<u8> {

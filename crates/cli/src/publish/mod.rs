@@ -25,12 +25,15 @@ use crate::output::{self, refusals};
 use crate::runtime::block_on;
 use crate::settings::{BusArgs, Who};
 
+/// How many messages that fit into no batch are under way at once.
+const SIDE_BY_SIDE: usize = 32;
+
 /// `storybus publish`.
 #[derive(Debug, Args)]
 #[command(
     after_help = "A file contains one SOM envelope, or one on each line (up to 64 MiB), and the bus validates them. The bytes are sent unchanged; only
 a byte-order mark is removed, and UTF-16 converted to UTF-8, with a note. Messages of one line each go in batches, without their
-line ends. Each story keeps the order of the files and lines. A refused message holds back nothing, so later snapshots can
+line ends, and others side by side. Each story keeps the order of the files and lines. A refused message holds back nothing, so later snapshots can
 supersede it. --dry-run finds invalid messages first; it checks each one alone.
 
 Timeouts, network errors, 408, 429, 5xx and 409 commit.contention are retried with the same bytes until --patience is over;
@@ -87,6 +90,8 @@ async fn publish_all(
 ) -> Result<u8, Failure> {
     let mut unsent: usize = files.iter().map(|file| file.count).sum();
     let (mut files, mut waiting, mut code) = (files.into_iter(), VecDeque::new(), exit::DONE);
+    // The first request shows whether the bus answers at all.
+    let mut at_once = 1;
     loop {
         while waiting.len() < MAX_LINES
             && let Some(file) = files.next()
@@ -97,9 +102,25 @@ async fn publish_all(
             return Ok(code);
         }
         let lines = batch::fitting(waiting.iter().map(|message| as_line(message).as_bytes()));
-        let count = if args.dry_run { 1 } else { lines.max(1) };
-        let messages: Vec<Message> = waiting.drain(..count).collect();
-        let results = send(args, producer, &messages).await;
+        let is_batch = lines > 1 && !args.dry_run;
+        let goes_alone =
+            |message: &&Message| args.dry_run || batch::fitting([as_line(message).as_bytes()]) == 0;
+        let singles = waiting.iter().take(at_once).take_while(goes_alone).count();
+        let messages: Vec<Message> = waiting
+            .drain(..if is_batch { lines } else { singles.max(1) })
+            .collect();
+        let results = if is_batch {
+            send(args, producer, &messages).await
+        } else {
+            // The producer lets the calls of one story take turns, in the order in which they begin.
+            let calls = messages.chunks(1).map(|message| send(args, producer, message));
+            futures::future::join_all(calls)
+                .await
+                .into_iter()
+                .flatten()
+                .collect()
+        };
+        at_once = SIDE_BY_SIDE;
         unsent = unsent.saturating_sub(results.len());
         for (message, result) in messages.iter().zip(results) {
             code = code.max(report(args, producer, message, result, unsent)?);

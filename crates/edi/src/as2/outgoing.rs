@@ -41,11 +41,11 @@ pub(crate) fn build(
         None => unsigned_mics(message.body),
     };
     if profile.compress {
-        part = smime::compress(&part.to_bytes());
+        part = smime::compress(&part.into_bytes());
     }
     let mut signed = None;
     if let Some(digest) = profile.sign {
-        let content = part.to_bytes();
+        let content = part.into_bytes();
         signed = Some(match content.strip_suffix(message.body) {
             Some(head) => Signed::Head(head.to_vec()),
             None => Signed::Whole(content.clone()),
@@ -58,7 +58,7 @@ pub(crate) fn build(
     }
     if let Some(cipher) = profile.encrypt {
         let encrypted =
-            encryption::encrypt(part.to_bytes(), profile.keys.recipient(now), cipher).map_err(failed)?;
+            encryption::encrypt(part.into_bytes(), profile.keys.recipient(now), cipher).map_err(failed)?;
         part = Part::cms("enveloped-data", "smime.p7m", encrypted);
     }
     part = part
@@ -78,7 +78,7 @@ pub(crate) fn build(
     }
     Ok(NewRequest {
         protocol: Protocol::As2,
-        content: part.to_bytes(),
+        content: part.into_bytes(),
         signed,
         expected: Expected {
             wire_id,

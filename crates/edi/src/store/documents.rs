@@ -120,7 +120,7 @@ fn stored_acknowledgment(
 pub(crate) async fn payload(conn: &mut Conn<'_>, id: i64) -> Result<Vec<u8>, Error> {
     let row = conn
         .row(
-            sql!("SELECT payload FROM sender_log WHERE id = $1"),
+            &sql!("SELECT payload FROM sender_log WHERE id = $1").bound(),
             &[Arg::Int(id)],
         )
         .await?;

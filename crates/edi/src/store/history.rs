@@ -149,7 +149,7 @@ impl Store {
             Arg::Text(fingerprint),
         ];
         let mut session = open_own_tables(&self.outbox).await?;
-        let row = session.conn().row(select, &args).await?;
+        let row = session.conn().row(&select.bound(), &args).await?;
         session.close().await;
         row.map(|row| Ok((row.bytes(0)?, row.text(1)?))).transpose()
     }

@@ -12,7 +12,9 @@ pub(crate) use sql;
 
 pub(crate) mod documents;
 pub(crate) mod doubts;
+pub(crate) mod footprint;
 pub(crate) mod history;
+pub(crate) mod intake;
 mod lost_attempts;
 pub(crate) mod numbers;
 pub(crate) mod originals;

@@ -66,7 +66,7 @@ async fn after_unreserved(conn: &mut Conn<'_>, target: &Target) -> Result<u32, E
 );
     savepoint(conn).await?;
     let rows = conn
-        .rows(select, &[Arg::Text(target.as_str())])
+        .rows(&select.bound(), &[Arg::Text(target.as_str())])
         .await
         .map_err(Error::from);
     let rows = match keep_if_ok(conn, rows).await {

@@ -127,7 +127,7 @@ impl CorrectedDocuments {
         for part in ids.chunks(PAYLOADS_AT_ONCE) {
             let part = serde_json::json!(part).to_string();
             let mut messages = Vec::new();
-            for row in conn.rows(payloads, &[Arg::Text(&part)]).await? {
+            for row in conn.rows(&payloads.bound(), &[Arg::Text(&part)]).await? {
                 messages.push((row.text(0)?, row.bytes(1)?));
             }
             let corrected = corrected.clone();

@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 
 use serde::Serialize;
+use storybus_sender::Target;
+use storybus_sender::outbox::Conn;
 use storybus_sender::outbox::extension::Arg;
-use storybus_sender::outbox::{Conn, Enqueued};
-use storybus_sender::{Message, Target};
 
-use super::Store;
 use super::documents::payload;
+use super::footprint::Footprint;
 use super::targets::TargetSet;
 use crate::checks::{Checks, is_identifying};
 use crate::error::Error;
@@ -16,7 +16,6 @@ use crate::interchange::document::without_zeros;
 use crate::interchange::element::is_document_number;
 use crate::interchange::{CORRECTION, Interchange, Reference, is_change};
 use crate::rule;
-use crate::store::own_tables::{open_own_tables, require_own_tables};
 
 /// How many of the latest corrections of a document are read again to recognise a rebuilt one.
 const CORRECTIONS_COMPARED: usize = 8;
@@ -33,6 +32,16 @@ pub(crate) struct Reservation {
     numbers: BTreeSet<Reference>,
     /// Those of its corrections, as earlier releases have stored them.
     former_numbers: BTreeSet<Reference>,
+    /// The references that only one key may use, in any series.
+    pub(crate) footprint: Footprint,
+}
+
+/// Another message has one of the references.
+#[derive(Debug)]
+pub(crate) struct Conflict {
+    pub(crate) refusal: Error,
+    /// Some others are stored, and must be undone. Only a transaction that has committed just then causes that.
+    pub(crate) has_left_rows: bool,
 }
 
 #[derive(PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -84,7 +93,11 @@ impl Reservation {
             .documents
             .iter()
             .filter_map(|it| it.former_number.clone());
+        let unique = rows.iter().filter(|row| row.shared == 0);
         Self {
+            footprint: unique.fold(Footprint::default(), |footprint, row| {
+                footprint.with((&interchange.recipient, row.name, row.reference))
+            }),
             numbers: numbers.cloned().collect(),
             former_numbers: former_numbers.collect(),
             sender: interchange.sender.clone(),
@@ -94,23 +107,24 @@ impl Reservation {
         }
     }
 
-    /// [`insert`](Self::insert) for a message that has not left yet, and so can be kept from a wrong partner.
-    pub(crate) async fn check_and_insert(
+    /// Its footprint for an attempt, which teaches the outbox whose recipient this is.
+    pub(crate) fn footprint_of_attempt(&self, target: &Target) -> Footprint {
+        self.footprint
+            .clone()
+            .with_shared(&self.recipient, target.as_str())
+    }
+
+    /// Keeps a message that has not left yet from a wrong partner.
+    pub(crate) async fn check_recipient(
         &self,
         conn: &mut Conn<'_>,
         checks: &Checks,
         target: &Target,
-        id: i64,
-        key: &str,
     ) -> Result<(), Error> {
-        checks
-            .other_companies
-            .check(conn, target, &self.recipient)
-            .await?;
-        self.insert(conn, target, id, key).await
+        checks.other_companies.check(conn, target, &self.recipient).await
     }
 
-    /// Call it after a [`savepoint`]: a refusal leaves rows that must be undone.
+    /// Call it after a [`savepoint`]: a refusal may leave rows that must be undone.
     pub(crate) async fn insert(
         &self,
         conn: &mut Conn<'_>,
@@ -118,26 +132,38 @@ impl Reservation {
         id: i64,
         key: &str,
     ) -> Result<(), Error> {
-        let insert = sql!(
-            "INSERT INTO edi_references
-                 (target, sender, recipient, message_id, message_key, name, reference, series, released)
-             SELECT $2, $3, $4, $5, $6, value ->> 'name', value ->> 'reference', value ->> 'series',
-                    $5 * CAST(value ->> 'shared' AS BIGINT)
-             FROM {rows}
-             WHERE NOT EXISTS (SELECT 1 FROM edi_references AS r
-                WHERE r.reference = value ->> 'reference' AND r.name = value ->> 'name' AND r.sender = $3
-                    AND r.recipient = $4 AND r.target = $2 AND r.series = value ->> 'series'
-                    AND r.released IN (0, $5) AND r.message_id = $5)
-             ON CONFLICT DO NOTHING"
-        );
-        let taken = sql!(
+        let conflict = self.try_insert(conn, target, id, key).await?;
+        conflict.map_or(Ok(()), |conflict| Err(conflict.refusal))
+    }
+
+    /// Stores the references that the message lacks, unless another one has any of them.
+    pub(crate) async fn try_insert(
+        &self,
+        conn: &mut Conn<'_>,
+        target: &Target,
+        id: i64,
+        key: &str,
+    ) -> Result<Option<Conflict>, Error> {
+        const TAKEN: &str =
             "SELECT r.name, r.reference, r.message_key FROM {rows} CROSS JOIN edi_references AS r
              WHERE r.reference = value ->> 'reference' AND r.name = value ->> 'name'
                AND r.series = value ->> 'series' AND CAST(value ->> 'shared' AS BIGINT) = 0
                AND r.target = $2 AND r.sender = $3 AND r.recipient = $4
                AND r.released = 0 AND r.message_id <> $5
-             LIMIT 1"
-        );
+             LIMIT 1";
+        let insert = sql!(&format!(
+            "INSERT INTO edi_references
+                 (target, sender, recipient, message_id, message_key, name, reference, series, released)
+             SELECT $2, $3, $4, $5, $6, value ->> 'name', value ->> 'reference', value ->> 'series',
+                    $5 * CAST(value ->> 'shared' AS BIGINT)
+             FROM {{rows}}
+             WHERE NOT EXISTS (SELECT 1 FROM edi_references AS r
+                WHERE r.reference = value ->> 'reference' AND r.name = value ->> 'name' AND r.sender = $3
+                    AND r.recipient = $4 AND r.target = $2 AND r.series = value ->> 'series'
+                    AND r.released IN (0, $5) AND r.message_id = $5)
+               AND NOT EXISTS ({TAKEN})
+             ON CONFLICT DO NOTHING"
+        ));
         let args = [
             Arg::Text(&self.rows),
             Arg::Text(target.as_str()),
@@ -147,19 +173,26 @@ impl Reservation {
             Arg::Text(key),
         ];
         let mut conflict = self.same_document(conn, &args[1..5]).await?;
-        if conn.run(insert, &args).await? != self.count
-            && let Some(row) = conn.row(taken, &args[..5]).await?
+        let stored = match conflict {
+            None => conn.run(insert, &args).await?,
+            Some(_) => 0,
+        };
+        if stored != self.count
+            && let Some(row) = conn.row(sql!(TAKEN), &args[..5]).await?
         {
             conflict = Some([row.text(0)?, row.text(1)?, row.text(2)?]);
         }
         let Some([name, value, other]) = conflict else {
-            return Ok(());
+            return Ok(None);
         };
         let purged = if other == key { ", which was purged," } else { "" };
         let detail = format!(
             "the message {key} for {target} has {name} {value}, but the message {other}{purged} has used it"
         );
-        Err(Error::refused(rule::REFERENCE_REUSED, detail))
+        Ok(Some(Conflict {
+            refusal: Error::refused(rule::REFERENCE_REUSED, detail),
+            has_left_rows: stored > 0,
+        }))
     }
 
     /// The name, the number and the key of a document that is the same as one of these, although it is
@@ -244,46 +277,6 @@ pub(crate) async fn keep_if_ok<T>(conn: &mut Conn<'_>, result: Result<T, Error>)
     result
 }
 
-/// Verifies an interchange, reserves its references and enqueues it, in the caller's transaction.
-///
-/// It is [`storybus_sender::enqueue`] with the checks of EDI, and needs an open transaction. After
-/// [`Error::Refused`] nothing is written, and the transaction can go on.
-pub async fn enqueue<'c>(
-    transaction: impl Into<Conn<'c>>,
-    checks: &Checks,
-    message: &Message,
-) -> Result<Enqueued, Error> {
-    let mut conn = transaction.into().in_transaction();
-    require_own_tables(&mut conn).await?;
-    reserve_and_enqueue(conn, checks, message).await
-}
-
-async fn reserve_and_enqueue(
-    mut conn: Conn<'_>,
-    checks: &Checks,
-    message: &Message,
-) -> Result<Enqueued, Error> {
-    message
-        .check()
-        .map_err(|invalid| Error::Enqueue(invalid.into()))?;
-    let (target, key) = (&message.target, message.key.as_str());
-    if checks.is_other_format(&message.body) {
-        return Ok(storybus_sender::enqueue(conn, message).await?);
-    }
-    let (interchange, _) = checks.verify(target, Some(key), &message.body)?;
-    savepoint(&mut conn).await?;
-    let mut result = storybus_sender::enqueue(conn.reborrow(), message)
-        .await
-        .map_err(Error::from);
-    if let Ok(Enqueued::New { id }) = result {
-        result = Reservation::new(&interchange, checks)
-            .check_and_insert(&mut conn, checks, target, id, key)
-            .await
-            .and(result);
-    }
-    keep_if_ok(&mut conn, result).await
-}
-
 /// A message that has a reference.
 #[derive(Debug)]
 pub(crate) struct Holder {
@@ -346,30 +339,4 @@ pub(crate) async fn holders(
         }
     }
     Ok(if exact.is_empty() { equal } else { exact })
-}
-
-impl Store {
-    /// [`enqueue`] for all messages or none, in a transaction of its own. An error comes with the
-    /// index of its message.
-    pub async fn enqueue_together(
-        &self,
-        checks: &Checks,
-        messages: &[Message],
-    ) -> Result<Vec<Enqueued>, (usize, Error)> {
-        let failed = |error| (0, Error::from(error));
-        let mut session = open_own_tables(&self.outbox).await.map_err(|error| (0, error))?;
-        session.begin().await.map_err(failed)?;
-        let mut enqueued = Vec::with_capacity(messages.len());
-        for (index, message) in messages.iter().enumerate() {
-            enqueued.push(
-                reserve_and_enqueue(session.transaction(), checks, message)
-                    .await
-                    .map_err(|error| (index, error))?,
-            );
-        }
-        session.commit().await.map_err(failed)?;
-        session.close().await;
-        self.outbox.wake();
-        Ok(enqueued)
-    }
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use storybus_sender::outbox::Conn;
-use storybus_sender::outbox::extension::{Arg, Row};
+use storybus_sender::outbox::extension::{Arg, Row, Sql};
 
 use crate::decision::{Decision, Disposition, Expected, Progress, Receipt, Rules};
 use crate::error::Error;
@@ -146,8 +146,7 @@ impl Request {
             Arg::Int(expected.is_async.into()),
             Arg::IntOrNull(ack_within.map(millis)),
         ];
-        conn.run(insert, &args).await?;
-        if let Some(signed) = signed {
+        let signed = signed.as_ref().map(|signed| {
             let (result, content) = match signed {
                 Signed::Head(head) => (HEAD, head),
                 Signed::Whole(whole) => ("whole", whole),
@@ -159,8 +158,8 @@ impl Request {
                 detail: "",
                 content,
             };
-            record.insert(conn, (id, revision), now).await?;
-        }
+            record.args((id, revision), now)
+        });
         let detail = format!(
             "<{}>, {} {}",
             expected.wire_id,
@@ -174,7 +173,12 @@ impl Request {
             detail: &detail,
             content,
         };
-        record.insert(conn, (id, revision), now).await
+        let request = record.args((id, revision), now);
+        let mut statements = vec![(insert, &args[..])];
+        statements.extend(signed.as_ref().map(|signed| (Record::insert_sql(), &signed[..])));
+        statements.push((Record::insert_sql(), &request[..]));
+        conn.batch(&statements).await?;
+        Ok(())
     }
 
     /// The hash of the settings that it was built with. `None`: a release up to 0.5.0 has stored it.
@@ -337,18 +341,26 @@ pub(crate) struct Record<'a> {
     pub(crate) content: &'a [u8],
 }
 
-impl Record<'_> {
+impl<'a> Record<'a> {
     pub(crate) async fn insert(
         &self,
         conn: &mut Conn<'_>,
-        (id, revision): (i64, i64),
+        request: (i64, i64),
         now: i64,
     ) -> Result<(), Error> {
-        let insert = sql!(
+        conn.run(Self::insert_sql(), &self.args(request, now)).await?;
+        Ok(())
+    }
+
+    fn insert_sql() -> &'static Sql {
+        sql!(
             "INSERT INTO edi_evidence (message_id, revision, kind, fingerprint, recorded_at, result, detail, content)
              VALUES ($1, $2, $3, $4, $5, $6, $7, $8) ON CONFLICT DO NOTHING"
-        );
-        let args = [
+        )
+    }
+
+    fn args(&self, (id, revision): (i64, i64), now: i64) -> [Arg<'a>; 8] {
+        [
             Arg::Int(id),
             Arg::Int(revision),
             Arg::Text(self.kind),
@@ -357,9 +369,7 @@ impl Record<'_> {
             Arg::Text(self.result),
             Arg::Text(self.detail),
             Arg::Bytes(self.content),
-        ];
-        conn.run(insert, &args).await?;
-        Ok(())
+        ]
     }
 }
 

@@ -15,11 +15,14 @@ use crate::partner::Partner;
 use crate::store::Store;
 use crate::store::doubts::proof_of_arrival;
 use crate::store::originals::CorrectedDocuments;
-use crate::store::references::{Reservation, keep_if_ok, savepoint};
+use crate::store::references::Reservation;
 use crate::store::requests::{NewRequest, Request, is_claimed};
 use crate::store::search::index_file_name;
 use crate::wire_id::new_id_reason;
 use crate::{document_name, rule};
+
+/// A larger message has the transaction for itself: a shared one would copy its request.
+const MAX_SHARING_BYTES: usize = 256 * 1024;
 
 pub(super) enum Prepared {
     /// Post this header and body.
@@ -59,7 +62,12 @@ pub(super) async fn prepare(
         {
             return Ok(Prepared::AwaitOriginal(key));
         }
-        let mut turn = store.writer.turn().await?;
+        let footprint = (claimed.message.body.len() <= MAX_SHARING_BYTES).then(|| {
+            let reservation = draft.as_ref().and_then(|draft| draft.reservation.as_ref());
+            let references = reservation.map(|it| it.footprint_of_attempt(&partner.target));
+            references.unwrap_or_default().with(claimed.id)
+        });
+        let mut turn = store.writer.turn_with(footprint).await?;
         let (now, conn) = (turn.now, &mut turn.conn());
         if !is_claimed(conn, claimed.id, claimed.fence).await? {
             turn.commit().await?;
@@ -165,15 +173,20 @@ async fn insert(
 ) -> Result<Prepared, Error> {
     let (target, key) = (&partner.target, claimed.message.key);
     if let (Some(reservation), Some(checks)) = (&draft.reservation, &partner.checks) {
-        savepoint(conn).await?;
-        let reserved = reservation
-            .check_and_insert(conn, checks, target, claimed.id, key)
-            .await;
-        if let Err(error) = keep_if_ok(conn, reserved).await {
-            return match error {
-                Error::Refused { .. } => Ok(Prepared::Skip(super::failure(&error, Left::Nothing))),
-                _ => Err(error),
-            };
+        let refusal = match reservation.check_recipient(conn, checks, target).await {
+            Err(refusal @ Error::Refused { .. }) => Some(refusal),
+            Err(error) => return Err(error),
+            Ok(()) => match reservation.try_insert(conn, target, claimed.id, key).await? {
+                // This rolls the transaction back. The next attempt is refused before it stores anything.
+                Some(conflict) if conflict.has_left_rows => {
+                    let why = "another transaction has reserved one of its references at the same moment";
+                    return Err(Error::Database(why.to_owned()));
+                }
+                conflict => conflict.map(|it| it.refusal),
+            },
+        };
+        if let Some(refusal) = refusal {
+            return Ok(Prepared::Skip(super::failure(&refusal, Left::Nothing)));
         }
     }
     if let Some(name) = document_name::file_name_in(claimed.message.content_type) {

@@ -13,6 +13,7 @@ use super::reply::Heard;
 use crate::decision::{Disposition, Verdict, rejection};
 use crate::error::Error;
 use crate::protocol::Protocol;
+use crate::store::footprint::Footprint;
 use crate::store::requests::Request;
 use crate::store::writer::CommitError;
 use crate::{millis, rule};
@@ -53,7 +54,12 @@ impl EdiTransport {
         let clock = self.partner.clock();
         let (mut failing_since, mut may_be_stored) = (None, false);
         loop {
-            let error = match self.record_once(claimed.id, wire_id, &heard, may_be_stored).await {
+            // After a failure it goes alone, since another turn may have been the cause.
+            let footprint = failing_since
+                .is_none()
+                .then(|| Footprint::default().with(claimed.id));
+            let recorded = self.record_once(claimed.id, wire_id, &heard, footprint, may_be_stored);
+            let error = match recorded.await {
                 Ok(delivery) => return Ok(delivery),
                 Err(RecordError::Final(error)) => return Err(error),
                 Err(RecordError::NotWritten(error)) => error,
@@ -81,9 +87,10 @@ impl EdiTransport {
         id: i64,
         wire_id: &str,
         heard: &Heard,
+        footprint: Option<Footprint>,
         may_be_stored: bool,
     ) -> Result<Delivery, RecordError> {
-        let mut turn = self.store.writer.turn().await?;
+        let mut turn = self.store.writer.turn_with(footprint).await?;
         let (now, conn) = (turn.now, &mut turn.conn());
         // Read again: an asynchronous receipt may have arrived meanwhile.
         let requests = Request::with_wire_id(conn, wire_id).await?;

@@ -4,6 +4,7 @@
 
 mod acknowledgments;
 mod as4;
+mod batches;
 mod corrections;
 mod database_faults;
 mod exchange;

@@ -93,10 +93,18 @@ pub(crate) async fn together(
 ) -> Result<Vec<Enqueued>, (usize, EnqueueError)> {
     let at = |place| move |error: sqlx::Error| (place, EnqueueError::from(error));
     conn.begin("BEGIN IMMEDIATE", "BEGIN").await.map_err(at(0))?;
-    let mut enqueued = Vec::with_capacity(messages.len());
-    for (place, message) in messages.iter().enumerate() {
-        enqueued.push(one(&mut conn, message).await.map_err(|error| (place, error))?);
-    }
+    let enqueued = match messages {
+        // It may be large, and a shared transaction would copy it.
+        [only] => vec![one(&mut conn, only).await.map_err(|error| (0, error))?],
+        _ => {
+            let (members, rounds) = conn.share(messages.len());
+            let mut tasks = Vec::with_capacity(messages.len());
+            for (member, message) in members.into_iter().zip(messages) {
+                tasks.push(async move { one(&mut member.conn(), message).await });
+            }
+            rounds.run(&mut conn, tasks).await?
+        }
+    };
     conn.commit().await.map_err(at(0))?;
     Ok(enqueued)
 }

@@ -170,9 +170,12 @@ pub(super) async fn is_usable(conn: &mut Conn<'_>) -> Result<bool, sqlx::Error> 
 
 pub(super) async fn insert(conn: &mut Conn<'_>, new: &[&NewEvidence], now: i64) -> Result<(), sqlx::Error> {
     let all = rows(new);
-    conn.run(&INSERT, &[Arg::Text(&all), Arg::Int(now)]).await?;
-    if new.iter().any(|it| it.number > LATEST) {
-        conn.run(&TRIM, &[Arg::Text(&all)]).await?;
+    conn.run(&INSERT.bound(), &[Arg::Text(&all), Arg::Int(now)])
+        .await?;
+    let many = new.iter().filter(|it| it.number > LATEST);
+    let many = Vec::from_iter(many.map(|it| serde_json::json!({"id": it.id})));
+    if !many.is_empty() {
+        conn.run(&TRIM, &[Arg::Text(&rows(&many))]).await?;
     }
     Ok(())
 }

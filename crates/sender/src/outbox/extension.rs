@@ -2,11 +2,12 @@
 
 pub use super::additions::is_of_another_outbox;
 use super::conn::Conn;
-pub use super::conn::{Arg, Row, Sql};
+pub use super::conn::{Arg, Member, Reply, Rounds, Row, Sql, Statement};
 use super::lock::{self, Lock};
 pub use super::operator::{Conclusion, conclude};
 use super::place::Own;
 use super::{Outbox, OutboxError, migrate};
+use crate::message::{PayloadHash, Target};
 
 /// A connection to the outbox's database. Drop it after an error: that rolls back.
 #[derive(Debug)]
@@ -43,6 +44,14 @@ impl Session {
     /// database's time in milliseconds.
     pub async fn begin(&mut self) -> Result<i64, OutboxError> {
         Ok(lock::begin(&mut self.conn(), Lock::Lines).await? + self.outbox.offset())
+    }
+
+    /// Begins a transaction that enqueues for a target. Relays go on meanwhile, and another such transaction for
+    /// the same target waits.
+    pub async fn begin_intake(&mut self, target: &Target) -> Result<(), OutboxError> {
+        let [hash, ..] = PayloadHash::of(target.as_str().as_bytes()).0;
+        lock::begin(&mut self.conn(), Lock::Intake(hash)).await?;
+        Ok(())
     }
 
     /// For statements between [`begin`](Self::begin) and [`commit`](Self::commit).

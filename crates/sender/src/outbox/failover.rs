@@ -9,7 +9,7 @@ use std::path::Path;
 use std::sync::LazyLock;
 use std::time::Duration;
 
-use super::conn::{Arg, Conn, Sql};
+use super::conn::{Arg, Conn, Row, Sql};
 use super::entry::{DATABASE_CHANGED, DATABASE_CHANGED_DETAIL};
 use super::lock::{self, Lock};
 use super::{OutboxError, evidence};
@@ -117,14 +117,22 @@ impl FailoverWatch {
         Ok(())
     }
 
-    async fn compare(&self, conn: &mut Conn<'_>) -> Result<FailoverCheck, sqlx::Error> {
-        let Some(select) = &self.select else {
-            return Ok(FailoverCheck::default());
-        };
-        let row = conn
-            .row(select, &[Arg::Int(self.claim.0), Arg::Int(self.claim.1)])
-            .await?;
-        let row = row.ok_or(sqlx::Error::RowNotFound)?;
+    /// Begins a transaction under the relays' lock. Returns the database's time, and how the database compares to
+    /// what is known of it. Each transaction compares: a pooler keeps connections over a failover.
+    pub(super) async fn begin(&self, conn: &mut Conn<'_>) -> Result<(i64, FailoverCheck), sqlx::Error> {
+        let args = self.last_claim();
+        let select = self.select.as_ref().map(|select| (select, &args[..]));
+        let (now, replies) = lock::begin_with(conn, Lock::Lines, select.as_slice()).await?;
+        let check = replies.first().map(|reply| self.compare(&reply.rows));
+        Ok((now, check.transpose()?.unwrap_or_default()))
+    }
+
+    fn last_claim(&self) -> [Arg<'static>; 2] {
+        [Arg::Int(self.claim.0), Arg::Int(self.claim.1)]
+    }
+
+    fn compare(&self, rows: &[Row]) -> Result<FailoverCheck, sqlx::Error> {
+        let row = rows.first().ok_or(sqlx::Error::RowNotFound)?;
         let (identity, stored) = (row.text(0)?, row.text_or_null(1)?);
         let differs = |known: &String| {
             let mut parts = known.split('/').zip(identity.split('/'));
@@ -145,13 +153,13 @@ impl FailoverWatch {
         })
     }
 
-    /// Call it under the relays' lock, in each transaction: a pooler keeps connections over a failover.
-    pub(super) async fn check(
+    /// Puts messages in doubt if the database has changed, in the transaction of [`begin`](Self::begin).
+    pub(super) async fn mark(
         &self,
         conn: &mut Conn<'_>,
+        mut check: FailoverCheck,
         is_restored: bool,
     ) -> Result<FailoverCheck, sqlx::Error> {
-        let mut check = self.compare(conn).await?;
         if check.has_changed || is_restored {
             let args = [
                 Arg::Text(DATABASE_CHANGED),
@@ -216,10 +224,16 @@ pub(super) async fn check_once(
 ) -> Result<u64, OutboxError> {
     let (mut watch, mut marked) = (FailoverWatch::default(), 0);
     watch.connect(&mut conn, file).await?;
-    let mut is_complete = !is_restored && !watch.compare(&mut conn).await?.needs_storing;
+    let mut is_complete = match &watch.select {
+        Some(select) if !is_restored => {
+            let rows = conn.rows(select, &watch.last_claim()).await?;
+            !watch.compare(&rows)?.needs_storing
+        }
+        _ => false,
+    };
     while !is_complete {
-        lock::begin(&mut conn, Lock::Lines).await?;
-        let check = watch.check(&mut conn, is_restored).await?;
+        let (_, check) = watch.begin(&mut conn).await?;
+        let check = watch.mark(&mut conn, check, is_restored).await?;
         conn.commit().await?;
         marked += check.marked.unwrap_or(0);
         is_complete = check.is_complete();

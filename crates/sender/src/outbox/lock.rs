@@ -6,7 +6,7 @@
 
 use std::sync::LazyLock;
 
-use super::conn::{Conn, Sql};
+use super::conn::{Conn, Reply, Sql, Statement};
 
 /// The space of the advisory locks: `sbus` in ASCII. The trigger of the table uses it plus a number below 1,024, for groups.
 const SPACE: &str = "1935832435";
@@ -18,6 +18,8 @@ pub(crate) enum Lock {
     Lines,
     /// Changing tables.
     Migrations,
+    /// Enqueueing a batch for the target with this hash. Two such batches could otherwise wait for each other's rows.
+    Intake(u8),
 }
 
 static BEGIN_LINES: LazyLock<Sql> = LazyLock::new(|| begin_statement(1024));
@@ -47,15 +49,26 @@ fn begin_statement(number: u32) -> Sql {
 
 /// Begins a transaction and waits for the lock. The database's time, then.
 pub(crate) async fn begin(conn: &mut Conn<'_>, lock: Lock) -> Result<i64, sqlx::Error> {
+    Ok(begin_with(conn, lock, &[]).await?.0)
+}
+
+/// The same, and in the same round trip these statements, which see everything from before the lock was held.
+pub(crate) async fn begin_with(
+    conn: &mut Conn<'_>,
+    lock: Lock,
+    statements: &[Statement<'_>],
+) -> Result<(i64, Vec<Reply>), sqlx::Error> {
     // READ COMMITTED whatever the database's default is: each statement sees what was committed before it, so before the lock was had.
     conn.begin_without_limits("BEGIN IMMEDIATE", "BEGIN ISOLATION LEVEL READ COMMITTED")
         .await?;
     let sql = match lock {
-        Lock::Lines => &BEGIN_LINES,
-        Lock::Migrations => &BEGIN_MIGRATIONS,
+        Lock::Lines => BEGIN_LINES.clone(),
+        Lock::Migrations => BEGIN_MIGRATIONS.clone(),
+        Lock::Intake(hash) => begin_statement(2048 + u32::from(hash)),
     };
-    let row = conn.row(sql, &[]).await?;
-    row.ok_or(sqlx::Error::RowNotFound)?.int(0)
+    let mut replies = conn.batch(&[&[(&sql, &[][..])], statements].concat()).await?;
+    let time = replies.remove(0).rows.pop().ok_or(sqlx::Error::RowNotFound)?;
+    Ok((time.int(0)?, replies))
 }
 
 /// Begins a transaction that takes no lock, with the same time limits.

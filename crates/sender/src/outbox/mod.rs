@@ -321,6 +321,18 @@ impl Outbox {
         at_desk!(self, conn => operator::show(conn, target, key, self.offset()))
     }
 
+    /// The messages with these keys that the outbox has, by their keys. A row that cannot be read has its own error.
+    pub async fn show_all(
+        &self,
+        target: &Target,
+        keys: &[&Key],
+    ) -> Result<BTreeMap<String, Result<Entry, OutboxError>>, OutboxError> {
+        if keys.is_empty() {
+            return Ok(BTreeMap::new());
+        }
+        at_desk!(self, conn => operator::show_all(conn, target, keys, self.offset()))
+    }
+
     /// One message's exact bytes.
     pub async fn payload(&self, target: &Target, key: &Key) -> Result<Vec<u8>, OperatorError> {
         at_desk!(self, conn => operator::payload(conn, target, key))

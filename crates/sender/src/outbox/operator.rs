@@ -1,5 +1,6 @@
 //! What operators do with an outbox: list, show, resend, drop, count, purge.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::conn::{Arg, Conn, Row, Sql};
@@ -165,12 +166,29 @@ pub(crate) async fn show(
     Ok(find(&mut conn, target, key, offset).await?.entry)
 }
 
+pub(crate) async fn show_all(
+    mut conn: Conn<'_>,
+    target: &Target,
+    keys: &[&Key],
+    offset: i64,
+) -> Result<BTreeMap<String, Result<Entry, OutboxError>>, OutboxError> {
+    let sql = Sql::new(&format!(
+        "SELECT {COLUMNS} FROM sender_log WHERE target = $2 AND key IN (SELECT value ->> 0 FROM {{rows}})"
+    ));
+    let keys = write::rows(&Vec::from_iter(keys.iter().map(|key| [key.as_str()])));
+    let rows = conn
+        .rows(&sql, &[Arg::Text(&keys), Arg::Text(target.as_str())])
+        .await?;
+    let read = |row: &Row| Ok((row.text(2)?, Found::read(row, offset).map(|found| found.entry)));
+    rows.iter().map(read).collect()
+}
+
 pub(crate) async fn payload(
     mut conn: Conn<'_>,
     target: &Target,
     key: &Key,
 ) -> Result<Vec<u8>, OperatorError> {
-    let sql = Sql::new("SELECT payload FROM sender_log WHERE target = $1 AND key = $2");
+    let sql = Sql::new("SELECT payload FROM sender_log WHERE target = $1 AND key = $2").bound();
     match conn
         .row(&sql, &[Arg::Text(target.as_str()), Arg::Text(key.as_str())])
         .await?

@@ -102,9 +102,9 @@ impl Own {
     pub(crate) fn conn(&mut self) -> Conn<'_> {
         match self {
             #[cfg(feature = "sqlite")]
-            Self::Sqlite(conn) => conn.into(),
+            Self::Sqlite(conn) => Conn::from(conn).own(),
             #[cfg(feature = "postgres")]
-            Self::Postgres(conn) => conn.into(),
+            Self::Postgres(conn) => Conn::from(conn).own(),
         }
     }
 

@@ -180,14 +180,14 @@ pub(super) async fn keep_receipts(
         );
     }
     for (target, workspace) in workspaces {
-        conn.run(
+        conn.defer(
             &ADOPT_WORKSPACE,
             &[Arg::Text(target), Arg::Text(workspace), Arg::Int(now)],
         )
         .await?;
     }
     if !epochs.is_empty() {
-        conn.run(&KEEP_EPOCHS, &[Arg::Text(&rows(&epochs))]).await?;
+        conn.defer(&KEEP_EPOCHS, &[Arg::Text(&rows(&epochs))]).await?;
     }
     Ok(())
 }
@@ -250,7 +250,7 @@ pub(super) async fn next_page(
             Arg::Int(record.resend_after_id),
             reach,
         ];
-        for row in conn.rows(&LOST, &args).await? {
+        for row in conn.rows(&LOST.bound(), &args).await? {
             let hash = row.bytes_or_null(3)?;
             let is_whole =
                 |bytes: &Vec<u8>| hash.as_ref().is_none_or(|hash| *hash == PayloadHash::of(bytes).0);

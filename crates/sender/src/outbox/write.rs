@@ -115,7 +115,7 @@ pub(crate) async fn write(conn: &mut Conn<'_>, images: &[Image]) -> Result<Vec<i
 /// Lets the next of each line come first, if nothing of it is.
 pub(crate) async fn move_up(conn: &mut Conn<'_>, lines: &[Line]) -> Result<(), sqlx::Error> {
     if !lines.is_empty() {
-        conn.run(&MOVE_UP, &[Arg::Text(&rows(lines))]).await?;
+        conn.defer(&MOVE_UP, &[Arg::Text(&rows(lines))]).await?;
     }
     Ok(())
 }

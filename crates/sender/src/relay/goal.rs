@@ -12,6 +12,8 @@ use super::attempt::millis;
 
 /// How many of the given messages are looked at in one step. The earliest first, so that the first of a line is always among them.
 const WINDOW: usize = 256;
+/// How many of one line are looked at: the one that is sent, and the one that the same step claims after it.
+const WINDOW_OF_LINE: usize = 2;
 
 /// What became of a message that was to be sent.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -56,6 +58,10 @@ pub(super) enum Goal {
 #[derive(Debug)]
 pub(super) struct These {
     left: BTreeSet<i64>,
+    /// Those of `left` that steps look at.
+    watched: BTreeSet<i64>,
+    /// The others, which wait far back in their lines, by target and group.
+    behind: BTreeMap<(String, String), BTreeSet<i64>>,
     given: BTreeSet<i64>,
     fates: BTreeMap<i64, Fate>,
 }
@@ -64,6 +70,8 @@ impl These {
     pub(super) fn new(ids: &[i64]) -> Self {
         Self {
             left: ids.iter().copied().collect(),
+            watched: ids.iter().copied().collect(),
+            behind: BTreeMap::new(),
             given: ids.iter().copied().collect(),
             fates: BTreeMap::new(),
         }
@@ -80,7 +88,47 @@ impl These {
 
     fn end(&mut self, id: i64, fate: Fate) {
         self.left.remove(&id);
+        self.watched.remove(&id);
         self.fates.insert(id, fate);
+        if self.watched.is_empty() {
+            self.watch_all();
+        }
+    }
+
+    fn watch_all(&mut self) {
+        let behind = std::mem::take(&mut self.behind).into_values().flatten();
+        self.watched.extend(behind.filter(|id| self.left.contains(id)));
+    }
+
+    /// Watches only the first messages of each of these lines. If all that were watched have ended, the line is held
+    /// or another relay sends it, so it watches all.
+    fn watch_heads(&mut self, standings: &[Standing]) {
+        let mut lines: BTreeMap<(&str, &str), Vec<i64>> = BTreeMap::new();
+        for standing in standings {
+            if let Some(group) = &standing.group {
+                let open = lines.entry((&standing.target, group)).or_default();
+                open.extend(self.left.get(&standing.id));
+            }
+        }
+        for ((target, group), open) in lines {
+            let line = (target.to_owned(), group.to_owned());
+            let mut behind = self.behind.remove(&line).unwrap_or_default();
+            let count = if open.is_empty() {
+                usize::MAX
+            } else {
+                WINDOW_OF_LINE
+            };
+            for id in open {
+                self.watched.remove(&id);
+                behind.insert(id);
+            }
+            let heads = std::iter::from_fn(|| behind.pop_first());
+            self.watched
+                .extend(heads.filter(|id| self.left.contains(id)).take(count));
+            if !behind.is_empty() {
+                self.behind.insert(line, behind);
+            }
+        }
     }
 
     /// Ends a message that the database does not let be written.
@@ -160,6 +208,7 @@ impl These {
         for id in missing {
             self.end(id, Fate::Unknown);
         }
+        self.watch_heads(standings);
     }
 }
 
@@ -168,7 +217,7 @@ impl Goal {
     pub(super) fn window(&self) -> Option<Vec<i64>> {
         match self {
             Self::Everything => None,
-            Self::These(these) => Some(these.left.iter().take(WINDOW).copied().collect()),
+            Self::These(these) => Some(these.watched.iter().take(WINDOW).copied().collect()),
         }
     }
 

@@ -23,6 +23,7 @@ mod scale;
 mod second_outbox;
 mod send;
 mod sender_refused;
+mod statements;
 mod stories;
 mod story_purge;
 mod stuck;

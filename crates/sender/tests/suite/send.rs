@@ -53,6 +53,23 @@ on_both! {
         assert_eq!(partner.got().len(), 3);
     }
 
+    async fn a_long_line_does_not_hold_up_a_later_one_and_keeps_its_order(db) {
+        let partner = Partner::new();
+        partner.says("long280", [busy()]);
+        let mut messages = Vec::from_iter((0..600).map(|n| of_group("long", &format!("long{n}"))));
+        messages.push(of_group("short", "short"));
+        let enqueued = db.outbox.enqueue_together(&messages).await.expect("enqueued");
+        let fates = send(&db, &partner, &Vec::from_iter(enqueued.iter().map(|it| it.id()))).await;
+        let held = Fate::Held { by: "long280".to_owned(), parked: true };
+        let expected = [vec![Fate::Delivered; 280], vec![Fate::Parked], vec![held; 319], vec![Fate::Delivered]];
+        assert_eq!(fates, expected.concat());
+        let mut keys = partner.keys();
+        let short = keys.iter().position(|key| key == "short").expect("it was sent");
+        keys.remove(short);
+        assert!(short < 10, "it has waited for {short} others");
+        assert_eq!(keys, Vec::from_iter((0..=280).map(|n| format!("long{n}"))));
+    }
+
     async fn what_stands_before_it_in_line_is_sent_and_nothing_else(db) {
         let partner = Partner::new();
         for n in 0..3 {

@@ -220,3 +220,32 @@ fn the_outbox_doubts_a_batch_only_if_the_bus_may_have_it() {
         }
     }
 }
+
+#[test]
+fn indented_files_keep_their_bytes_and_the_order_of_each_story() {
+    let (home, bus) = with_bus(&["--demo"]);
+    // The retry of the second request must hold up its own story, and no other.
+    let proxy = Proxy::scripted(bus.address(), &[Fate::Passed, Fate::Busy], Fate::Passed);
+    let (envelopes, mut publish) = (day(12, 4), command(&home, "publish"));
+    let texts = Vec::from_iter(envelopes.iter().map(|envelope| format!("{envelope:#}")));
+    for (number, text) in texts.iter().enumerate() {
+        let name = format!("{number}.json");
+        std::fs::write(home.path(&name), text).unwrap();
+        publish.arg(name);
+    }
+    let (code, out, err) = told(&publish.args(["--url", &proxy.url]).output().unwrap());
+    assert_eq!(code, 0, "{out}{err}");
+    let printed = out.lines().map(|line| line.split_whitespace().nth(1).unwrap());
+    assert!(printed.eq(envelopes.iter().map(id)), "{out}");
+    let bodies = proxy.bodies();
+    assert!(
+        bodies
+            .iter()
+            .all(|body| texts.iter().any(|text| text.as_bytes() == &body[..]))
+    );
+    assert_ne!(
+        bodies[2], bodies[1],
+        "the other stories have waited for the retry"
+    );
+    assert_once_and_in_order(&consumed(&home, &bus), &envelopes);
+}

@@ -4,6 +4,7 @@
 //! `STORYBUS_SEEDS` sets the number of runs.
 
 mod proxy;
+mod round_trips;
 
 use std::pin::Pin;
 use std::time::Duration;

@@ -33,6 +33,7 @@ struct State {
     /// With where the struck request goes.
     armed: Option<(Fault, oneshot::Sender<String>)>,
     refusals: u32,
+    requests: Vec<String>,
 }
 
 #[derive(Clone)]
@@ -72,11 +73,25 @@ impl Proxy {
         request
     }
 
+    /// The requests since the last call.
+    pub(super) fn take_requests(&self) -> Vec<String> {
+        std::mem::take(&mut self.state.lock().unwrap().requests)
+    }
+
     fn refuses(&self) -> bool {
         let mut state = self.state.lock().unwrap();
         let refuses = state.refusals > 0;
         state.refusals -= u32::from(refuses);
         refuses
+    }
+
+    /// A long request is read in several parts.
+    fn note(&self, part: &str, is_new: bool) {
+        let requests = &mut self.state.lock().unwrap().requests;
+        match requests.last_mut() {
+            Some(last) if !is_new => last.push_str(part),
+            _ => requests.push(part.to_owned()),
+        }
     }
 
     fn strike(&self, sent: &str, request: &str) -> Option<(Fault, oneshot::Sender<String>)> {
@@ -91,6 +106,7 @@ impl Proxy {
     async fn carry(self, mut client: TcpStream, mut server: UnixStream) -> std::io::Result<()> {
         let (mut up, mut down) = (vec![0; 1 << 16], vec![0; 1 << 16]);
         let (mut restarts, mut sent) = (self.restarts.subscribe(), String::new());
+        let mut is_answered = true;
         loop {
             let length = tokio::select! {
                 _ = restarts.changed() => return Ok(()),
@@ -98,6 +114,7 @@ impl Proxy {
                     0 => return Ok(()),
                     length => {
                         client.write_all(&down[..length]).await?;
+                        is_answered = true;
                         continue;
                     }
                 },
@@ -108,6 +125,7 @@ impl Proxy {
             }
             let request = String::from_utf8_lossy(&up[..length]).into_owned();
             sent += &request;
+            self.note(&request, std::mem::take(&mut is_answered));
             let Some((fault, struck)) = self.strike(&sent, &request) else {
                 server.write_all(&up[..length]).await?;
                 continue;

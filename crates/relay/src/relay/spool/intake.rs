@@ -56,12 +56,15 @@ impl Spool {
         if names.is_empty() {
             return Ok(false);
         }
+        let (mut others, mut repetitions) = (Vec::new(), Vec::new());
         for known in self.enqueue_first(names).await? {
             match known {
-                Known::Delivered(name, key) => self.finish_repetition(&name, &key).await?,
-                Known::Other(key) => self.settle(key.as_str()).await?,
+                Known::Delivered(name, key) => repetitions.push((name, key)),
+                Known::Other(key) => others.push(key.as_str().to_owned()),
             }
         }
+        self.settle(&others).await?;
+        self.finish_repetitions(&repetitions).await?;
         Ok(true)
     }
 
@@ -131,7 +134,7 @@ impl Spool {
                             matches!(enqueued, Enqueued::Known { .. }).then(|| Known::Other(key.clone())),
                         );
                     }
-                    (start, end) = (end, messages.len());
+                    (start, end) = (end, messages.len().min(end + 2 * (end - start)));
                     continue;
                 }
                 Err((_, Error::Enqueue(EnqueueError::Conflict(_)))) if tries < TRIES => {
@@ -165,7 +168,8 @@ impl Spool {
                 error => return Err(error.into()),
             };
             self.fail(&names[start], Some(message.key.as_str()), &fault)?;
-            (start, end) = (start + 1, messages.len());
+            // More may be refused, and a refusal undoes its whole batch. So the batches begin small again.
+            (start, end) = (start + 1, messages.len().min(start + 2));
         }
         Ok(known)
     }
@@ -202,11 +206,18 @@ impl Spool {
         Ok(())
     }
 
-    async fn finish_repetition(&mut self, name: &OsStr, key: &Key) -> Result<()> {
-        let entry = self.outbox.show(&self.target, key).await?;
-        let path = self.folder.taking().join(name);
-        self.finish(&path, name, &entry, Answer::of_repetition(&entry))
-            .await
+    async fn finish_repetitions(&mut self, files: &[(OsString, Key)]) -> Result<()> {
+        let keys = Vec::from_iter(files.iter().map(|(_, key)| key));
+        let entries = self.outbox.show_all(&self.target, &keys).await?;
+        for (name, key) in files {
+            // If it was purged just now, the next round enqueues it.
+            if let Some(entry) = entries.get(key.as_str()).cloned().transpose()? {
+                let path = self.folder.taking().join(name);
+                self.finish(&path, name, &entry, Answer::of_repetition(&entry))
+                    .await?;
+            }
+        }
+        Ok(())
     }
 
     /// Moves a file that was taken to `failed`.

@@ -39,6 +39,7 @@ mod threads;
 mod unfinished;
 mod writers;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -52,7 +53,7 @@ use tokio::sync::mpsc;
 use self::changes::DoneFiles;
 use self::folder::Folder;
 use self::partner::PartnerSource;
-use self::settle::Sweep;
+use self::settle::{SLICE, Sweep};
 pub use self::threads::has_partner_folders;
 pub(super) use self::threads::{EndedKeys, SpoolContext, Spools};
 use self::unfinished::UnfinishedFiles;
@@ -121,12 +122,12 @@ impl Spool {
                 }
             });
             if let Some(key) = heard {
-                self.settle_logged(&runner, &key);
+                self.settle_ended(&runner, key, &mut ended);
             }
         }
         // What it cannot settle any more is settled by the next start.
         while let Some(key) = handle.block_on(ended.recv()) {
-            if !self.settle_logged(&runner, &key) {
+            if !self.settle_ended(&runner, key, &mut ended) {
                 break;
             }
         }
@@ -161,7 +162,7 @@ impl Spool {
         while !runner.stop.is_requested()
             && let Ok(key) = ended.try_recv()
         {
-            self.settle_logged(runner, &key);
+            self.settle_ended(runner, key, ended);
         }
         if runner.stop.is_requested() {
             return Duration::ZERO;
@@ -189,13 +190,16 @@ impl Spool {
         self.health.spool_is_alive(self.target.as_str());
     }
 
-    /// Whether it went well.
-    fn settle_logged(&mut self, runner: &Runner<'_>, key: &str) -> bool {
-        let settled = runner.run(self.settle(key));
-        if let Err(error) = &settled {
-            self.stays(key, error);
-        }
-        settled.is_ok()
+    /// Settles this key, and others that have ended by now. Whether it went well.
+    fn settle_ended(&mut self, runner: &Runner<'_>, key: String, ended: &mut mpsc::Receiver<String>) -> bool {
+        let others = std::iter::from_fn(|| ended.try_recv().ok());
+        let keys = Vec::from_iter(BTreeSet::from_iter(
+            std::iter::once(key).chain(others).take(SLICE),
+        ));
+        runner.run(self.settle(&keys)).unwrap_or_else(|error| {
+            self.stays(&keys[0], &error);
+            false
+        })
     }
 
     /// Logs it; how long to wait.

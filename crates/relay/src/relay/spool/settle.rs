@@ -1,6 +1,7 @@
 //! From the outbox to the end: what became of a file's message.
 
-use std::ffi::OsStr;
+use std::collections::VecDeque;
+use std::ffi::{OsStr, OsString};
 use std::fs::{self, ReadDir};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
@@ -8,7 +9,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use storybus_sender::message::Key;
-use storybus_sender::outbox::{Entry, OperatorError, State};
+use storybus_sender::outbox::{Entry, State};
 use storybus_sender::ports::Clock;
 
 use super::answer::{Answer, Fault, is_about};
@@ -17,7 +18,7 @@ use super::folder::{End, answer_of, put};
 use super::{Spool, key_folder};
 
 /// How many of those that wait are looked up at once.
-const SLICE: usize = 200;
+pub(super) const SLICE: usize = 200;
 /// How long after a look at all of them the next one begins, at least; and how many times as long as the look took.
 const REST: Duration = Duration::from_secs(10);
 const RESTS: u32 = 10;
@@ -31,6 +32,8 @@ const FORGOTTEN: &str = "outbox.forgotten";
 pub(super) struct Sweep {
     /// With the time that its lookups have taken.
     under_way: Option<(ReadDir, Duration)>,
+    /// The folders that it has listed, and not settled yet.
+    listed: VecDeque<String>,
     /// Not before, by the steady clock.
     next_at: Duration,
     /// The last one could not be settled.
@@ -38,6 +41,13 @@ pub(super) struct Sweep {
     /// Why a file could not be moved to its end, such as a full disk. It lasts until a whole look has had no such fault.
     pub(super) disk_fault: Option<String>,
     has_disk_fault_in_look: bool,
+}
+
+/// The files in a folder of `sending`, and what the outbox has under their key.
+struct Waiting {
+    names: Vec<OsString>,
+    key: Key,
+    entry: Option<Entry>,
 }
 
 impl Spool {
@@ -61,59 +71,97 @@ impl Spool {
         if now < self.sweep.next_at {
             return Ok(false);
         }
-        if self.sweep.under_way.is_none() {
-            self.sweep.under_way = Some((self.folder.list_sending()?, Duration::ZERO));
+        if self.sweep.listed.is_empty() && !self.list_slice()? {
+            return Ok(false);
         }
-        for _ in 0..SLICE {
-            let Some((entries, took)) = &mut self.sweep.under_way else {
+        let places = Vec::from(self.sweep.listed.clone());
+        let mut began = self.clock.elapsed();
+        let found = match self.look_up(&places).await {
+            Ok(found) => found,
+            Err(error) => {
+                self.stays(&places[0], &error);
+                self.sweep.next_at = self.clock.elapsed() + REST;
                 return Ok(false);
-            };
-            let Some(entry) = entries.next() else {
-                self.sweep.next_at = self.clock.elapsed() + REST.max(*took * RESTS);
-                self.sweep.under_way = None;
-                if !std::mem::take(&mut self.sweep.has_disk_fault_in_look) {
-                    self.sweep.disk_fault = None;
-                }
-                return Ok(false);
-            };
-            let name = match entry {
-                Ok(entry) => entry.file_name(),
-                Err(error) => {
-                    self.sweep.under_way = None;
-                    self.sweep.next_at = self.clock.elapsed() + REST;
-                    return Err(error.into());
-                }
-            };
-            let Some(place) = name.to_str() else {
-                continue;
-            };
-            let began = self.clock.elapsed();
-            let settled = self.settle_folder(place).await;
-            if let Some((_, took)) = &mut self.sweep.under_way {
-                *took += self.clock.elapsed().saturating_sub(began).min(LONGEST_LOOKUP);
             }
+        };
+        for (place, waiting) in places.iter().zip(found) {
+            self.sweep.listed.pop_front();
+            let settled = self.settle_folder(place, waiting).await;
+            let ended = self.clock.elapsed();
+            if let Some((_, took)) = &mut self.sweep.under_way {
+                *took += ended.saturating_sub(began).min(LONGEST_LOOKUP);
+            }
+            began = ended;
             let Err(error) = settled else {
                 self.sweep.failing = false;
                 continue;
             };
             self.stays(place, &error);
-            // One that always fails must not stop those behind it. A second in a row looks like a database or a disk that fails: after a rest it
-            // goes on behind that one.
+            // One that always fails must not stop those behind it. A second in a row looks like a disk that fails: after a rest it goes on behind
+            // that one.
             if std::mem::replace(&mut self.sweep.failing, true) {
-                self.sweep.next_at = self.clock.elapsed() + REST;
+                self.sweep.next_at = ended + REST;
                 return Ok(false);
             }
         }
         Ok(true)
     }
 
-    /// Moves the files of this key to their end, if the outbox has one.
-    pub(super) async fn settle(&mut self, key: &str) -> Result<()> {
-        self.settle_folder(&key_folder::name(key)).await
+    /// Lists the next folders of a look. Returns false if the look is over.
+    fn list_slice(&mut self) -> Result<bool> {
+        let (mut entries, took) = match self.sweep.under_way.take() {
+            Some(under_way) => under_way,
+            None => (self.folder.list_sending()?, Duration::ZERO),
+        };
+        while self.sweep.listed.len() < SLICE
+            && let Some(entry) = entries.next()
+        {
+            let entry = entry.inspect_err(|_| self.sweep.next_at = self.clock.elapsed() + REST)?;
+            self.sweep.listed.extend(entry.file_name().into_string().ok());
+        }
+        if !self.sweep.listed.is_empty() {
+            self.sweep.under_way = Some((entries, took));
+            return Ok(true);
+        }
+        self.sweep.next_at = self.clock.elapsed() + REST.max(took * RESTS);
+        if !std::mem::take(&mut self.sweep.has_disk_fault_in_look) {
+            self.sweep.disk_fault = None;
+        }
+        Ok(false)
     }
 
-    /// The same for a folder in `sending`.
-    async fn settle_folder(&mut self, place: &str) -> Result<()> {
+    /// Moves the files of these keys to their end, if the outbox has one. Returns whether all could be settled. An
+    /// error is the database's, and those of single files are logged.
+    pub(super) async fn settle(&mut self, keys: &[String]) -> Result<bool> {
+        let places = Vec::from_iter(keys.iter().map(|key| key_folder::name(key)));
+        let mut has_all = true;
+        for ((key, place), waiting) in keys.iter().zip(&places).zip(self.look_up(&places).await?) {
+            if let Err(error) = self.settle_folder(place, waiting).await {
+                self.stays(key, &error);
+                has_all = false;
+            }
+        }
+        Ok(has_all)
+    }
+
+    /// What waits in each of these folders of `sending`, with one query.
+    async fn look_up(&self, places: &[String]) -> Result<Vec<Result<Option<Waiting>>>> {
+        let mut found = Vec::from_iter(places.iter().map(|place| self.list_folder(place)));
+        let keys = Vec::from_iter(found.iter().flatten().flatten().map(|waiting| &waiting.key));
+        let entries = self.outbox.show_all(&self.target, &keys).await?;
+        for result in &mut found {
+            if let Ok(Some(waiting)) = result {
+                match entries.get(waiting.key.as_str()).cloned().transpose() {
+                    Ok(entry) => waiting.entry = entry,
+                    Err(error) => *result = Err(error.into()),
+                }
+            }
+        }
+        Ok(found)
+    }
+
+    /// `None`: it has no file of a message.
+    fn list_folder(&self, place: &str) -> Result<Option<Waiting>> {
         self.beat();
         let names = self.folder.waiting(place)?;
         if names.is_empty() {
@@ -122,16 +170,21 @@ impl Spool {
                 Err(error) if !matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {
                     Err(error.into())
                 }
-                _ => Ok(()),
+                _ => Ok(None),
             };
         }
-        let Ok(key) = Key::new(key_folder::key(&self.folder.sending(), place)?) else {
+        let key = Key::new(key_folder::key(&self.folder.sending(), place)?).ok();
+        Ok(key.map(|key| Waiting {
+            names,
+            key,
+            entry: None,
+        }))
+    }
+
+    async fn settle_folder(&mut self, place: &str, waiting: Result<Option<Waiting>>) -> Result<()> {
+        self.beat();
+        let Some(Waiting { names, key, entry }) = waiting? else {
             return Ok(());
-        };
-        let entry = match self.outbox.show(&self.target, &key).await {
-            Ok(entry) => Some(entry),
-            Err(OperatorError::NotFound { .. }) => None,
-            Err(error) => return Err(error.into()),
         };
         let is_unfinished = |entry: &&Entry| matches!(entry.state, State::Pending | State::Parked);
         if let Some(entry) = entry.as_ref().filter(is_unfinished) {

@@ -4,7 +4,7 @@ use std::sync::LazyLock;
 
 use bytes::Bytes;
 
-use super::super::conn::{Arg, Conn, Row, Sql};
+use super::super::conn::{Arg, Conn, Reply, Row, Sql, Statement};
 use super::super::entry::{AWAITING_RECEIPT, DATABASE_CHANGED, DATABASE_CHANGED_DETAIL, MAY_REPEAT};
 use super::super::write::{self, Image, Last};
 use super::super::{OutboxError, State, cause, lock};
@@ -15,6 +15,8 @@ use crate::message::PayloadHash;
 const PLACED_AT_ONCE: i64 = 256;
 /// How many times in one step, so that a step stays short whatever waits.
 const LOOKS: usize = 5;
+/// Up to so many bytes, payloads are read as text: at twice the size, but without further round trips.
+const MAX_BYTES_AS_TEXT: u64 = 512 * 1024;
 
 const TURN: &str = "CASE
     WHEN order_group IS NULL THEN 'first'
@@ -86,6 +88,40 @@ fn count(number: usize) -> i64 {
     i64::try_from(number).unwrap_or(i64::MAX)
 }
 
+/// [`claim`] for several targets. They have no row in common, so their statements share round trips.
+pub(super) async fn claim_all(
+    conn: &mut Conn<'_>,
+    step: &Step<'_>,
+    wants: &[&Want<'_>],
+    now: i64,
+    done: &mut Stepped,
+) -> Result<(), OutboxError> {
+    if step.singly || wants.len() < 2 {
+        for want in wants {
+            claim(conn, step, want, now, None, done).await?;
+        }
+        return Ok(());
+    }
+    let (members, rounds) = conn.share(wants.len());
+    let mut tasks = Vec::with_capacity(wants.len());
+    for (member, &want) in members.into_iter().zip(wants) {
+        tasks.push(async move {
+            let mut part = Stepped::default();
+            claim(&mut member.conn(), step, want, now, None, &mut part).await?;
+            Ok::<_, OutboxError>(part)
+        });
+    }
+    for part in rounds.run(conn, tasks).await.map_err(|(_, error)| error)? {
+        done.claims.extend(part.claims);
+        done.parked.extend(part.parked);
+        done.more |= part.more;
+        if let Some(due_in) = part.due_in {
+            done.is_due_in(due_in);
+        }
+    }
+    Ok(())
+}
+
 /// Claims what is due of a target, and places what is new as long as there are slots for it.
 pub(super) async fn claim(
     conn: &mut Conn<'_>,
@@ -98,9 +134,9 @@ pub(super) async fn claim(
     let mut slots = want.slots;
     let mut bytes = want.bytes;
     let mut probe = Vec::new();
+    let place = [Arg::Text(want.target), Arg::Int(PLACED_AT_ONCE)];
     if want.prefers_newest && lines.is_none() {
-        conn.run(&PLACE, &[Arg::Text(want.target), Arg::Int(PLACED_AT_ONCE)])
-            .await?;
+        conn.defer(&PLACE, &place).await?;
         probe = conn
             .rows(&PROBE, &[Arg::Text(want.target), Arg::Int(now)])
             .await?;
@@ -130,37 +166,43 @@ pub(super) async fn claim(
         let retries_since = first_due_of_retries(&due)?;
         let chosen = choose(conn, step, want, now, due, &mut bytes, done).await?;
         slots -= chosen.len();
-        if step.singly {
-            take_singly(conn, step, want, now, &chosen, done).await?;
-        } else {
-            take(conn, step, want, now, &chosen, done).await?;
+        let is_full = bytes == 0 || slots == 0;
+        // If some were parked instead, it looks again before it places anything.
+        let has_all = !is_full && look < LOOKS && found == chosen.len();
+        let mut then: Vec<Statement<'_>> = Vec::new();
+        if has_all && lines.is_none() {
+            then.extend([(&*PLACE, &place[..]), (&*next::NEXT_DUE, &place[..1])]);
         }
+        let replies = if step.singly {
+            take_singly(conn, step, want, now, &chosen, done).await?;
+            conn.batch(&then).await?
+        } else {
+            take(conn, step, want, now, &chosen, &then, done).await?
+        };
         // There may be more, for the next step, when there are slots again.
-        if bytes == 0 || slots == 0 {
+        if is_full {
             if let (Some(due_at), None) = (retries_since, lines) {
                 place_ahead(conn, want, due_at).await?;
             }
-            return Ok(());
+            break;
         }
         if look == LOOKS {
             done.more = true;
-            return Ok(());
-        }
-        // Some of them were parked instead: look again.
-        if found > chosen.len() {
-            continue;
-        }
-        if lines.is_some() {
             break;
         }
-        let placed = conn
-            .run(&PLACE, &[Arg::Text(want.target), Arg::Int(PLACED_AT_ONCE)])
-            .await?;
-        if placed == 0 {
-            break;
+        match (lines, &replies[..]) {
+            (Some(lines), _) if has_all => {
+                let args = [Arg::Text(&ids(lines)), Arg::Text(want.target)];
+                let due = conn.rows(&next::ONLY_NEXT_DUE, &args).await?;
+                return next::learn(conn, want, now, Some(lines), &due, done).await;
+            }
+            (None, [placed, due]) if placed.written == 0 => {
+                return next::learn(conn, want, now, None, &due.rows, done).await;
+            }
+            _ => {}
         }
     }
-    next::look(conn, want, now, lines, done).await
+    Ok(())
 }
 
 /// When the first of these rows was due, if they all have been attempted before.
@@ -195,6 +237,7 @@ async fn place_ahead(conn: &mut Conn<'_>, want: &Want<'_>, due_at: i64) -> Resul
 struct Chosen {
     id: i64,
     key: String,
+    size: u64,
     unsure_before: bool,
     last: Last,
 }
@@ -273,6 +316,7 @@ async fn choose(
         chosen.push(Chosen {
             id,
             key: row.text(7)?,
+            size,
             unsure_before: unsure_since.is_some(),
             last,
         });
@@ -336,7 +380,7 @@ async fn take_singly(
 ) -> Result<(), OutboxError> {
     for one in chosen {
         lock::part(conn).await?;
-        let result = take(conn, step, want, now, std::slice::from_ref(one), done).await;
+        let result = take(conn, step, want, now, std::slice::from_ref(one), &[], done).await;
         lock::end_part(conn, result.is_ok()).await?;
         if let Err(error) = result {
             let stuck = Stuck {
@@ -349,28 +393,30 @@ async fn take_singly(
     Ok(())
 }
 
+/// Claims them, and runs the statements `then`, whose replies it returns.
 async fn take(
     conn: &mut Conn<'_>,
     step: &Step<'_>,
     want: &Want<'_>,
     now: i64,
     chosen: &[Chosen],
+    then: &[Statement<'_>],
     done: &mut Stepped,
-) -> Result<(), OutboxError> {
+) -> Result<Vec<Reply>, OutboxError> {
     if chosen.is_empty() {
-        return Ok(());
+        return Ok(conn.batch(then).await?);
     }
-    let rows = conn
-        .rows(
-            &CLAIM,
-            &[
-                Arg::Text(&ids(&chosen.iter().map(|one| one.id).collect::<Vec<_>>())),
-                Arg::Int(now),
-                Arg::Text(step.owner),
-                Arg::Int(now.saturating_add(want.lease)),
-            ],
-        )
-        .await?;
+    let ids = ids(&chosen.iter().map(|one| one.id).collect::<Vec<_>>());
+    let args = [
+        Arg::Text(&ids),
+        Arg::Int(now),
+        Arg::Text(step.owner),
+        Arg::Int(now.saturating_add(want.lease)),
+    ];
+    let is_large = chosen.iter().map(|one| one.size).sum::<u64>() > MAX_BYTES_AS_TEXT;
+    let claim = if is_large { CLAIM.bound() } else { CLAIM.clone() };
+    let mut replies = conn.batch(&[&[(&claim, &args[..])], then].concat()).await?;
+    let rows = replies.remove(0).rows;
     let mut claims = Vec::with_capacity(rows.len());
     for row in rows {
         let (id, body) = (row.int(0)?, Bytes::from(row.bytes(2)?));
@@ -403,5 +449,5 @@ async fn take(
     // In the order in which they were chosen: what has waited longest is sent first.
     claims.sort_by_key(|claim: &Claim| chosen.iter().position(|one| one.id == claim.id));
     done.claims.append(&mut claims);
-    Ok(())
+    Ok(replies)
 }

@@ -19,7 +19,7 @@ use super::conn::{Arg, Conn, Sql};
 use super::enqueue::parse_state;
 use super::evidence::{self, NewEvidence};
 use super::failover::FailoverWatch;
-use super::lock::{self, Lock};
+use super::lock;
 use super::resends::{self, StoredReceipt};
 use super::write::{self, Image, Last, Turn, rows};
 use super::{OutboxError, State, Trouble};
@@ -169,6 +169,7 @@ pub(crate) struct Stuck {
 pub(crate) struct Standing {
     pub(crate) id: i64,
     pub(crate) target: String,
+    pub(crate) group: Option<String>,
     pub(crate) state: State,
     /// In so many milliseconds.
     pub(crate) due_in: i64,
@@ -246,8 +247,11 @@ pub(crate) async fn step(
     step: &Step<'_>,
     watches: &mut DatabaseWatch,
 ) -> Result<Stepped, OutboxError> {
-    let conn = &mut conn;
-    let now = lock::begin(conn, Lock::Lines).await? + step.offset;
+    // A step for each row must know which statement has failed.
+    let mut deferred = Vec::new();
+    let conn = &mut conn.reborrow().deferring((!step.singly).then_some(&mut deferred));
+    let (now, check) = watches.failover.begin(conn).await?;
+    let now = now + step.offset;
     let mut done = Stepped::default();
     let images: Vec<Image> = step
         .settle
@@ -275,7 +279,7 @@ pub(crate) async fn step(
     if watches.known_restores.is_some() {
         resends::keep_receipts(conn, &receipts, now).await?;
     }
-    let check = watches.failover.check(conn, false).await?;
+    let check = watches.failover.mark(conn, check, false).await?;
     (done.doubted, done.more) = (check.marked, !check.is_complete());
     // Before the commit, whose answer may be lost.
     if check.is_new_to_process {
@@ -287,7 +291,8 @@ pub(crate) async fn step(
     let lines = match step.only {
         Some(only) => {
             for want in step.wants {
-                held::release(conn, want.target, now).await?;
+                conn.defer(&held::RELEASE, &[Arg::Text(want.target), Arg::Int(now)])
+                    .await?;
             }
             Some(only::standings(conn, only, now, step.far, &mut done).await?)
         }
@@ -304,7 +309,7 @@ pub(crate) async fn step(
             }
         }
         None if !step.wants.is_empty() => {
-            let waiting = targets::waiting(conn).await?;
+            let (waiting, mut due) = (targets::waiting(conn).await?, Vec::new());
             for want in wants {
                 let Some(of_target) = waiting.get(want.target) else {
                     continue;
@@ -314,11 +319,12 @@ pub(crate) async fn step(
                     due_in = Some(0);
                 }
                 match due_in {
-                    Some(0) => claim::claim(conn, step, want, now, None, &mut done).await?,
+                    Some(0) => due.push(want),
                     Some(due_in) => done.is_due_in(due_in),
                     None => {}
                 }
             }
+            claim::claim_all(conn, step, &due, now, &mut done).await?;
         }
         None => {}
     }

@@ -44,24 +44,17 @@ pub(in crate::outbox) static NEARER: LazyLock<Sql> = LazyLock::new(|| {
     ))
 });
 
-/// Looks when the next of the target is due, of these lines or of all. What is due so far ahead that no pause and no lease can have put it there
-/// is brought nearer: the database's clock has been set back since.
-pub(super) async fn look(
+/// Learns from the rows of [`NEXT_DUE`] or [`ONLY_NEXT_DUE`] when the next message is due. What is due so far ahead that no pause and no
+/// lease can have put it there is brought nearer: the database's clock has been set back since.
+pub(super) async fn learn(
     conn: &mut Conn<'_>,
-
     want: &Want<'_>,
     now: i64,
     lines: Option<&[i64]>,
+    due: &[Row],
     done: &mut Stepped,
 ) -> Result<(), OutboxError> {
-    let next = match lines {
-        None => conn.row(&NEXT_DUE, &[Arg::Text(want.target)]).await?,
-        Some(lines) => {
-            conn.row(&ONLY_NEXT_DUE, &[Arg::Text(&ids(lines)), Arg::Text(want.target)])
-                .await?
-        }
-    };
-    let (first, last) = match &next {
+    let (first, last) = match due.first() {
         Some(row) => (row.int_or_null(0)?, row.int_or_null(1)?),
         None => (None, None),
     };

@@ -42,7 +42,7 @@ pub(super) async fn standings(
         return Ok(Vec::new());
     }
     let only = ids(only);
-    conn.run(&ONLY_PLACE, &[Arg::Text(&only)]).await?;
+    conn.defer(&ONLY_PLACE, &[Arg::Text(&only)]).await?;
     let mut found = conn.rows(&ONLY_STANDINGS, &[Arg::Text(&only)]).await?;
     let mut idle = HashSet::new();
     for row in &found {
@@ -85,6 +85,7 @@ pub(super) async fn standings(
         done.standings.push(Standing {
             id,
             target: row.text(3)?,
+            group: row.text_or_null(4)?,
             state: parse_state(&row.text(1)?)?,
             due_in: due_in(row.int(10)?),
             leased: !row.text(11)?.is_empty(),
