@@ -117,6 +117,7 @@ def main() -> None:
     ):
         os.environ["STORYBUS_CREDENTIALS"] = f"{folder}/storybus-data/credentials.json"
         print("| messages a second |", *(f"{it * 1000:.0f} ms |" for it in ROUND_TRIPS))
+        print("|---" * (len(ROUND_TRIPS) + 1) + "|")
         for name, work in WORK.items():
             rates = []
             for round_trip in ROUND_TRIPS:

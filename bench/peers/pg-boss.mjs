@@ -1,11 +1,13 @@
 // Delivers the lines of standard input to a bus through pg-boss, for bench/distance.py.
+/// <reference path="./pg-boss-types.d.ts" />
 import { readFileSync } from "node:fs";
+import { argv, env, exit } from "node:process";
 import PgBoss from "pg-boss";
 
 const UNDER_WAY = 64;
-const [near, far, mode] = process.argv.slice(1);
+const [near, far, mode] = argv.slice(1);
 const lines = readFileSync(0, "utf8").split("\n");
-const { base_url, tenant, producer } = JSON.parse(readFileSync(process.env.STORYBUS_CREDENTIALS, "utf8"));
+const { base_url, tenant, producer } = JSON.parse(readFileSync(env.STORYBUS_CREDENTIALS, "utf8"));
 const { client_id, client_secret } = producer;
 const form = new URLSearchParams({ grant_type: "client_credentials", client_id, client_secret });
 const token = await (await fetch(`${base_url}oauth/token`, { method: "POST", body: form })).json();
@@ -16,6 +18,7 @@ const application = await new PgBoss(near).start();
 await application.createQueue("bus");
 await application.insert(lines.map((body) => ({ name: "bus", data: { body } })));
 
+/** @param {import("pg-boss").Job} job */
 async function deliver(job) {
   const answer = await fetch(url, { method: "POST", headers, body: job.data.body });
   if (!answer.ok) throw new Error(await answer.text());
@@ -41,4 +44,4 @@ if (mode === "work") {
     );
   }
 }
-process.exit();
+exit();

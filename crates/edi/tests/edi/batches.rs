@@ -43,8 +43,10 @@ fn messages(target: &str, texts: &[String]) -> Vec<Message> {
 }
 
 async fn stored_keys(database: &Database, target: &str) -> Vec<String> {
-    let mut filter = Filter::default();
-    filter.target = Some(target.to_owned());
+    let filter = Filter {
+        target: Some(target.to_owned()),
+        ..Filter::default()
+    };
     let entries = database.outbox.list(&filter, 100).await.unwrap();
     entries.into_iter().map(|entry| entry.key).collect()
 }

@@ -221,6 +221,14 @@ impl Goal {
         }
     }
 
+    /// Whether the next step would look at a message that is not among these, which are sorted.
+    pub(super) fn has_others_than(&self, asked: Option<&[i64]>) -> bool {
+        let (Some(window), Some(asked @ [_, ..])) = (self.window(), asked) else {
+            return false;
+        };
+        window.iter().any(|id| asked.binary_search(id).is_err())
+    }
+
     /// Whether the message was asked for.
     pub(super) fn wants(&self, id: i64) -> bool {
         match self {

@@ -2,6 +2,7 @@
 
 use std::future::pending;
 use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use storybus_edi::Checks;
@@ -70,6 +71,10 @@ impl Transport for Accepting {
             about: About::Message,
             left: Left::Maybe,
         }
+    }
+
+    fn memory(&self) -> Duration {
+        Duration::from_hours(1)
     }
 }
 

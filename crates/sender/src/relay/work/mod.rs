@@ -26,7 +26,7 @@ use self::database::LONGEST_PAUSE;
 use self::recovery::RecoveryFailure;
 use self::restore_watch::RestoreWatch;
 use self::state::{FinishedRequest, Work};
-use self::wait::rest_after;
+use self::wait::{gather_after, rest_after};
 use super::Relay;
 use super::attempt::{Made, millis};
 use super::drain::DrainProgress;
@@ -59,6 +59,8 @@ struct Run<'a> {
 struct Next {
     /// How long there is nothing to do, unless an attempt ends or a message is enqueued.
     wait: Duration,
+    /// How long the first attempt that ends waits for others.
+    gather: Duration,
     /// Until when the database is left to others.
     rest_until: Duration,
 }
@@ -109,7 +111,7 @@ impl Relay {
         run.watch_restores().await;
         while !run.is_done() {
             let next = run.step().await?;
-            run.wait(next.wait).await;
+            run.wait(next.wait, next.gather).await;
             run.rest(next.rest_until).await;
         }
         if let Some(session) = run.work.session {
@@ -192,6 +194,7 @@ impl Run<'_> {
             }
             Err(error) => Ok(Next {
                 wait: self.after_failure(error, settling)?,
+                gather: gather_after(Duration::ZERO, false),
                 rest_until: began,
             }),
         }
@@ -226,6 +229,9 @@ impl Run<'_> {
         };
         let has_more = stepped.more && !work.singly;
         let claims = relay.learn(work, self.goal, asked, settling, stepped);
+        // No attempt will wake it for the given messages that it has not looked at yet.
+        let has_unseen = claims.is_empty() && work.busy.is_empty() && self.goal.has_others_than(asked);
+        let wait = if has_unseen { Duration::ZERO } else { wait };
         let wait = self
             .begin_restore_checks(now)
             .map_or(wait, |next_in| wait.min(next_in));
@@ -284,6 +290,7 @@ impl Run<'_> {
         }
         Next {
             wait,
+            gather: gather_after(took, relay.outbox.file().is_some()),
             rest_until: now + rest_after(took, relay.outbox.file().is_some()),
         }
     }

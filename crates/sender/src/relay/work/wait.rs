@@ -2,23 +2,29 @@
 
 use std::time::Duration;
 
-use futures::stream::StreamExt as _;
+use futures::{FutureExt as _, StreamExt as _};
 
 use super::Run;
 
 /// How long the first that came back waits for others before it is settled, while more are under way.
 const GATHER: Duration = Duration::from_millis(2);
+/// The same after a step on a distant database.
+const LONGEST_GATHER: Duration = Duration::from_millis(50);
 /// The longest rest between two steps on SQLite.
 const LONGEST_REST: Duration = Duration::from_millis(50);
 
 impl Run<'_> {
     /// Waits until there is something to do: attempts have ended, a message is due, or one was enqueued.
-    pub(super) async fn wait(&mut self, longest: Duration) {
+    pub(super) async fn wait(&mut self, longest: Duration, gather: Duration) {
         let relay = self.relay;
         let failing = self.work.failures > 0;
         let mut timer = relay.clock.sleep(longest);
         let mut gathering = false;
         loop {
+            // Attempts often end together, and then share a step.
+            while let Some(Some(made)) = self.running.next().now_or_never() {
+                self.work.came_back(relay, self.goal, made);
+            }
             let over = self.is_over();
             if over {
                 self.abort_restore_checks();
@@ -30,14 +36,14 @@ impl Run<'_> {
                     Some(made) if made.schedule.is_none() => running.saturating_sub(self.work.slow),
                     _ => running,
                 };
-                let enough = back * 4 >= expected + back;
+                let enough = expected == 0 || (gather == GATHER && back * 4 >= expected + back);
                 let has_news = !self.work.probed.is_empty() || !self.work.restore_checks.is_empty();
                 if (over && running == 0) || (back > 0 && enough) || has_news {
                     return;
                 }
                 if back > 0 && !gathering {
                     gathering = true;
-                    timer = relay.clock.sleep(GATHER);
+                    timer = relay.clock.sleep(gather);
                 }
             }
             tokio::select! {
@@ -70,6 +76,16 @@ impl Run<'_> {
                 () = &mut timer => return,
             }
         }
+    }
+}
+
+/// How long the first attempt that ends waits for others. On a distant database, a further step costs much more than
+/// one of its round trips. A step of a second or more has waited for others, or the process was stopped.
+pub(super) fn gather_after(took: Duration, on_a_file: bool) -> Duration {
+    if !on_a_file && (LONGEST_GATHER..Duration::from_secs(1)).contains(&took) {
+        (took / 7).min(LONGEST_GATHER)
+    } else {
+        GATHER
     }
 }
 
