@@ -1,8 +1,12 @@
 //! Interchanges that share a transaction get the results that they would get one after the other.
 
-use storybus_edi::{Checks, Error, rule};
+use std::time::Duration;
+
+use sqlx::{Connection as _, PgConnection};
+use storybus_edi::{Checks, Error, enqueue, rule};
 use storybus_sender::outbox::extension::Session;
 use storybus_sender::outbox::{Filter, State};
+use storybus_sender::ports::{Clock as _, SystemClock};
 use storybus_sender::{Key, Message, Target};
 use tokio::time::timeout;
 
@@ -161,4 +165,39 @@ async fn two_batches_with_the_same_numbers_in_opposite_orders_do_not_deadlock() 
         "{:?}",
         (results.0.as_ref().err(), results.1.as_ref().err())
     );
+}
+
+#[tokio::test]
+async fn an_attempt_that_loses_a_number_to_an_open_transaction_keeps_none_of_its_others() {
+    let database = Database::new(Some(storybus_testpg::database().await)).await;
+    let mut application = PgConnection::connect(&database.url).await.unwrap();
+    let mut watch = PgConnection::connect(&database.url).await.unwrap();
+    let fixture = Fixture::without_checks(database, ("as2", ""), "dedupes = true\nedi = {}").await;
+    let (checks, all) = (
+        Checks::default(),
+        messages("acme", &[order(1, 1, "9"), order(2, 1, "9"), order(2, 2, "9")]),
+    );
+    let mut open = application.begin().await.unwrap();
+    enqueue(&mut *open, &checks, &all[0]).await.unwrap();
+    fixture.database.outbox.enqueue(&all[1]).await.unwrap();
+    let waiting =
+        "SELECT 1 FROM pg_stat_activity WHERE datname = current_database() AND wait_event = 'transactionid'";
+    let end = SystemClock.elapsed() + PATIENCE;
+    while sqlx::query(waiting)
+        .fetch_optional(&mut watch)
+        .await
+        .unwrap()
+        .is_none()
+    {
+        assert!(
+            SystemClock.elapsed() < end,
+            "the attempt does not wait for the number"
+        );
+        SystemClock.sleep(Duration::from_millis(10)).await;
+    }
+    open.commit().await.unwrap();
+    let parked = fixture.until("k1", |entry| entry.state == State::Parked).await;
+    assert_eq!(parked.last.rule.as_deref(), Some(rule::REFERENCE_REUSED));
+    let enqueued = fixture.database.store.enqueue_together(&checks, &all[2..]).await;
+    assert_eq!(enqueued.map(|all| all.len()), Ok(1));
 }

@@ -114,8 +114,8 @@ async fn healthz(State(relay): State<Arc<Monitoring>>) -> Response {
             let outage = condition.outage.as_ref();
             json!({
                 "target": target,
-                "last_delivered_at": condition.last_delivered_at,
-                "unreachable_since": outage.map(|it| it.since),
+                "last_delivered_at": condition.last_delivered_at.map(|at| at.to_rfc3339()),
+                "unreachable_since": outage.map(|it| it.since.to_rfc3339()),
                 "detail": outage.map(|it| &it.detail),
             })
         });

@@ -9,7 +9,7 @@ use super::{Arg, Statement};
 const MAX_STATEMENTS: usize = 256;
 const MAX_BYTES: usize = 1024 * 1024;
 
-/// Stores an array of byte strings in the settings that [`write`] names.
+/// Stores an array of byte strings in the settings that [`write()`] names.
 pub(super) const STAGE_BYTES: &str =
     "SELECT count(set_config('storybus.bytes_' || number, encode(bytes, 'hex'), true))
     FROM unnest($1) WITH ORDINALITY AS staged(bytes, number)";
