@@ -196,6 +196,14 @@ async fn an_attempt_that_loses_a_number_to_an_open_transaction_keeps_none_of_its
         SystemClock.sleep(Duration::from_millis(10)).await;
     }
     open.commit().await.unwrap();
+    fixture.until("k1", |entry| entry.last.detail.is_some()).await;
+    // Its next attempt would be an hour away.
+    fixture
+        .database
+        .outbox
+        .resend(&acme(), &all[1].key, None)
+        .await
+        .unwrap();
     let parked = fixture.until("k1", |entry| entry.state == State::Parked).await;
     assert_eq!(parked.last.rule.as_deref(), Some(rule::REFERENCE_REUSED));
     let enqueued = fixture.database.store.enqueue_together(&checks, &all[2..]).await;
