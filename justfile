@@ -212,9 +212,8 @@ bench-spool FILES="10000":
     bench/spool.py target/dist/storybus {{ FILES }}
 
 # A relay whose PostgreSQL is far away, next to pg-boss; FOLDER has had `npm install pg-boss@10`
-bench-distance FOLDER:
-    cargo build --profile dist -p storybus-cli --no-default-features
-    bench/distance.py target/dist/storybus {{ FOLDER }}
+bench-distance FOLDER: (ci "program")
+    bench/distance.py target/quick/storybus {{ FOLDER }}
 
 # The processor time, memory and steps of the Lambda functions in both profiles, next to a publish with AWS Powertools; Linux only, and as root for the part with TLS
 bench-functions *ARGS:

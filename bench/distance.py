@@ -86,7 +86,10 @@ def pg_boss(near: str, far: str, mode: str) -> float:
     """Messages a second."""
     lines = "\n".join(text for _, _, text in snapshots(MESSAGES, MESSAGES))
     command = ["node", "--input-type=module", "--eval", WORKER, near, far, mode]
-    subprocess.run(command, input=lines, text=True, cwd=NODE_FOLDER, check=True, timeout=300)
+    with tempfile.TemporaryFile("w+") as file:
+        file.write(lines)
+        file.seek(0)
+        subprocess.run(command, stdin=file, cwd=NODE_FOLDER, check=True, timeout=300)
     completed = "extract(epoch FROM completed_on) * 1000 FROM pgboss.job WHERE state = 'completed'"
     return rate(sql(near, f"SELECT {completed} AND name = 'bus'"), MESSAGES)
 

@@ -92,7 +92,10 @@ class Hub:
         bank = (
             f'[partners.bank]\nurl = "http://127.0.0.1:{self.bank.server_port}/"\nmemory = "1d"\n'
         )
-        ours.write_text(ours.read_text().replace('"5m"', '"3m"') + bank)
+        # Both partners get invoices for ACME.
+        checks = "[partners.later.edi]\n"
+        text = ours.read_text().replace(checks, f"{checks}any_recipient = true\n")
+        ours.write_text(text.replace('"5m"', '"3m"') + bank)
         allowed = f'partner_receipt_urls = ["{mdn}"]\nreceipt ='
         theirs.write_text(theirs.read_text().replace("receipt =", allowed))
 

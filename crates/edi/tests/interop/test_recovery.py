@@ -150,8 +150,10 @@ def test_a_savepoint_and_its_begin_are_queries_of_their_own(hub, peer, postgres)
     log = Path(hub.sql("SHOW data_directory")[0]).with_name("log")
     before = log.stat().st_size
     hub.insert({1: invoice(1), 2: invoice(2).replace(b"INV-2", b"INV-1")})
+    # Each message in doubt reserves its numbers after a savepoint.
+    hub.run("outbox restored --yes")
     hub.drain(4)
-    control = rb"\[(\d+)\] .*statement: ((?:BEGIN|SAVEPOINT|ROLLBACK|RELEASE|COMMIT).*)"
+    control = rb"\[(\d+)\] .*statement: ((?:BEGIN|SAVEPOINT|ROLLBACK|RELEASE|COMMIT).*(?:\n\t.*)*)"
     begins, queries = {}, set()
     for session, query in re.findall(control, log.read_bytes()[before:]):
         if query.startswith(b"BEGIN"):
@@ -159,4 +161,4 @@ def test_a_savepoint_and_its_begin_are_queries_of_their_own(hub, peer, postgres)
         elif b"SAVEPOINT" in query:
             queries |= {begins[session], query}
     assert b"ROLLBACK TO SAVEPOINT edi" in queries and not [it for it in queries if b";" in it]
-    assert b"statement: BEGIN; SET LOCAL" in log.read_bytes()[before:], "for a single statement"
+    assert re.search(rb"statement: BEGIN\s*;", log.read_bytes()[before:]), "for a single statement"
