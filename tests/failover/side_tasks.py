@@ -93,8 +93,8 @@ class Hub:
             f'[partners.bank]\nurl = "http://127.0.0.1:{self.bank.server_port}/"\nmemory = "1d"\n'
         )
         # Both partners get invoices for ACME.
-        checks = "[partners.later.edi]\n"
-        text = ours.read_text().replace(checks, f"{checks}any_recipient = true\n")
+        later = "[partners.later]\n"
+        text = ours.read_text().replace(later, f"{later}any_recipient = true\n")
         ours.write_text(text.replace('"5m"', '"3m"') + bank)
         allowed = f'partner_receipt_urls = ["{mdn}"]\nreceipt ='
         theirs.write_text(theirs.read_text().replace("receipt =", allowed))
