@@ -192,7 +192,7 @@ class Hub:
         self.wait_until_done(lost)
         self.running_bus.close()
         shutil.rmtree(self.where / "storybus-data")
-        self.storybus("restore backup storybus-data")
+        self.storybus("restore backup storybus-data --resume")
         shutil.rmtree(self.where / "backup")
         self.start_bus(handover="restored.json")
 
