@@ -14,7 +14,7 @@ use crate::error::Error;
 use crate::text::percent_encoded;
 
 impl Operator {
-    /// Calls an endpoint. `ids` has a value for each id of its path. `&()` stands for a query or a request that
+    /// Calls an endpoint. `ids` has a value for each id of its path. Pass `&()` for a query or a request that
     /// it does not have.
     ///
     /// ```no_run

@@ -86,7 +86,7 @@ async fn insert_all(
 }
 
 impl Store {
-    /// [`enqueue`] for all messages or none, in a transaction of its own. An error comes with the
+    /// [`enqueue`] for all messages or none, in a separate transaction. An error comes with the
     /// index of its message.
     pub async fn enqueue_together(
         &self,

@@ -150,7 +150,7 @@ impl Waiters {
         }
     }
 
-    /// The first one, and those that can work beside it.
+    /// The first one, and those that can work at the same time.
     fn next(&mut self) -> Vec<Waiter> {
         self.waiting
             .extend(std::iter::from_fn(|| self.arriving.try_recv().ok()));

@@ -209,7 +209,7 @@ impl Conn<'_> {
         Ok(replies)
     }
 
-    /// Runs a statement whose answer nobody needs. If the connection is [`deferring`](Self::deferring), it goes
+    /// Runs a statement and ignores its answer. If the connection is [`deferring`](Self::deferring), it goes
     /// with the next query, which then has its error.
     pub(crate) async fn defer(&mut self, sql: &Sql, args: &[Arg<'_>]) -> Result<(), sqlx::Error> {
         #[cfg(feature = "postgres")]
