@@ -335,6 +335,8 @@ impl Folder {
             .context("there is no free name")?;
         let to = folder.join(&free);
         put(&answer_of(&to), &answer(&free))?;
+        // Otherwise a program could see a finished file, and still find the answer that it is parked.
+        remove_answer(from)?;
         fs::rename(from, &to).map_err(failed_to("move a file into", &folder))?;
         File::open(&folder)?.sync_all()?;
         Ok(free)
@@ -373,6 +375,14 @@ pub(super) fn read(path: &Path, limit: usize) -> io::Result<Vec<u8>> {
         .take(u64::try_from(limit).unwrap_or(u64::MAX))
         .read_to_end(&mut bytes)?;
     Ok(bytes)
+}
+
+/// Removes the answer next to a file, if it has one.
+pub(super) fn remove_answer(message: &Path) -> io::Result<()> {
+    match fs::remove_file(answer_of(message)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        removed => removed,
+    }
 }
 
 /// The path of a message's answer.

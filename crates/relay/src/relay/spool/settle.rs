@@ -14,7 +14,7 @@ use storybus_sender::ports::Clock;
 
 use super::answer::{Answer, Fault, is_about};
 use super::changes::{DoneFile, Stamp};
-use super::folder::{End, answer_of, put};
+use super::folder::{End, answer_of, put, remove_answer};
 use super::{Spool, key_folder};
 
 /// How many of those that wait are looked up at once.
@@ -204,17 +204,14 @@ impl Spool {
 
     /// A file has an answer next to it while its message is parked, and none while that is pending.
     fn update_answer(&self, place: &str, name: &OsStr, entry: &Entry) -> Result<()> {
-        let beside = answer_of(&self.folder.sending().join(place).join(name));
-        if entry.state == State::Parked {
-            let text = Answer::of(entry).text(name);
-            if fs::read(&beside).ok().as_deref() != Some(&*text) {
-                put(&beside, &text)?;
-                self.metrics.spool.count("parked");
-            }
-        } else if let Err(error) = fs::remove_file(beside)
-            && error.kind() != ErrorKind::NotFound
-        {
-            return Err(error.into());
+        let path = self.folder.sending().join(place).join(name);
+        if entry.state != State::Parked {
+            return Ok(remove_answer(&path)?);
+        }
+        let (beside, text) = (answer_of(&path), Answer::of(entry).text(name));
+        if fs::read(&beside).ok().as_deref() != Some(&*text) {
+            put(&beside, &text)?;
+            self.metrics.spool.count("parked");
         }
         Ok(())
     }
