@@ -72,6 +72,16 @@ groups:
           summary: "A file for {{ $labels.target }} is in failed/, and the outbox does not have its content"
           runbook: docs/troubleshooting.md#a-file-of-a-spool-has-failed
 
+      - alert: StorybusTableRowFailed
+        expr: >-
+          increase(storybus_sender_table_rows_total{state="not_enqueued"}[1h]) > 0
+          or (storybus_sender_table_rows_total{state="not_enqueued"} > 0
+            unless storybus_sender_table_rows_total{state="not_enqueued"} offset 1h)
+        labels: {severity: warning}
+        annotations:
+          summary: "The relay {{ $labels.instance }} could not enqueue a row of storybus_outgoing; its log names the row"
+          runbook: docs/mysql.md#a-row-was-not-enqueued
+
       - alert: StorybusSpoolFileStray
         expr: storybus_sender_spool_stray_files > 0
         for: 5m

@@ -68,6 +68,9 @@ tests:
       - {series: 'storybus_sender_spool_unsent_files_total{target="later"}', values: 0+0x69 1+0x130}
       - {series: 'storybus_sender_spool_unsent_files_total{target="at the start"}', values: _x70 1+0x130}
       - {series: 'storybus_sender_spool_unsent_files_total{target="never"}', values: _x70 0+0x130}
+      - {series: 'storybus_sender_table_rows_total{instance="bad row",state="not_enqueued"}', values: 0+0x69 1+0x130}
+      - {series: 'storybus_sender_table_rows_total{instance="busy",state="not_enqueued"}', values: 0+0x200}
+      - {series: 'storybus_sender_table_rows_total{instance="busy",state="delivered"}', values: 0+9x200}
       - {series: 'storybus_sender_spool_stray_files{instance="typo"}', values: 0+0x69 2+0x30 0+0x100}
       - {series: 'storybus_sender_spool_stray_files{instance="passing"}', values: 0+0x69 1 1 0+0x130}
       - {series: 'storybus_receiver_messages_total{target="acme",outcome="rejected"}', values: 0+0x69 5+0x130}
@@ -79,6 +82,7 @@ tests:
         exp_samples:
           - {labels: '{alertname="StorybusSpoolFileFailed",target="later"}', value: 1}
           - {labels: '{alertname="StorybusSpoolFileFailed",target="at the start"}', value: 1}
+          - {labels: '{alertname="StorybusTableRowFailed",instance="bad row"}', value: 1}
           - {labels: '{alertname="StorybusSpoolFileStray",instance="typo"}', value: 1}
           - {labels: '{alertname="StorybusReceiverRejects",target="acme"}', value: 1}
       - {expr: ALERTS, eval_time: 135m, exp_samples: []}

@@ -17,6 +17,7 @@ mod relay;
 pub(crate) mod rules;
 mod send;
 mod settings;
+mod table;
 
 pub use outbox::{OutboxNoun, run as outbox};
 pub use partners::{PartnersNoun, run as partners};

@@ -18,10 +18,12 @@ use storybus_sender::transport::Transport;
 use tokio::net::TcpListener;
 
 use storybus_host::listener::Socket;
+use storybus_relay::relay::table::UnsentRows;
 use storybus_relay::relay::{self, Options, RelayError, Setup};
 
 use super::partners::Partners;
 use super::settings::{self, BUS, CallArgs, Missing, OutboxArgs};
+use super::table::TableArgs;
 use super::{edi, partners, stop};
 use crate::exit::{self, Failure};
 use crate::logging::{self, LogArgs, NonBlockingWriter};
@@ -67,6 +69,8 @@ pub struct RelayArgs {
     /// Send the files in DIR/PARTNER/ to that AS2 or AS4 partner, and move them to its done/ or failed/
     #[arg(long, value_name = "DIR", requires = "partners")]
     partner_spool: Option<PathBuf>,
+    #[command(flatten)]
+    table: TableArgs,
     /// Also send to the REST, AS2 and AS4 partners in this TOML file: [partners.NAME] with url, headers…
     #[arg(long, value_name = "FILE")]
     partners: Option<PathBuf>,
@@ -140,16 +144,20 @@ A file may be written under its final name: it is taken once it is a whole inter
 and has not changed for 2 s. Other formats wait for a minute. Its key and checks are those of
 `storybus send`. A file that is put in again is not sent again, even if its message is parked.
 
+Table: --from-table moves the rows of storybus_outgoing, in MySQL or MariaDB, into the outbox, and
+writes each result back. The relay sends nothing before it has made sure that no other outbox has that table.
+
 Exit codes:
   0  stopped by a signal; with --until-empty, nothing is pending or parked
-  3  with --until-empty: a message was refused in this run
+  3  with --until-empty: a message was refused in this run, or a row was not enqueued
   4  with --until-empty: messages are still pending or parked, or row-level security may hide some
-  2  could not start: flags, credentials, outbox, address or directory
+  2  could not start: flags, credentials, outbox, address, directory or table
   1  another failure, such as an SQLite file that was replaced while the relay ran
 
 Examples:
   storybus relay --outbox 'postgres://relay@db.example/news'
   storybus relay --spool /srv/spool --outbox /srv/outbox.db
+  storybus relay --from-table mysql://relay@db.example/news --outbox /srv/outbox.db
   storybus relay --partners partners.toml --no-bus --partner-spool /srv/edi/out --outbox /srv/edi/outbox.db";
 
 /// Runs it until it is told to stop.
@@ -164,6 +172,7 @@ async fn relay(args: &RelayArgs) -> Result<u8, Failure> {
         .outbox
         .place(|warning| tracing::warn!("{warning}"))?
         .unattended();
+    let table = args.table.options(args.until_empty)?;
     let store = Store::new(outbox.clone());
     let factory = Factory {
         outbox: outbox.clone(),
@@ -211,6 +220,14 @@ async fn relay(args: &RelayArgs) -> Result<u8, Failure> {
         tracing::warn!(outbox = outbox.address(), "created a new outbox");
     }
     look(&outbox).await?;
+    if table.is_some() && outbox.file().is_some() {
+        // An outbox of an earlier release has no identity.
+        args.outbox.migrate(&outbox).await?;
+    }
+    let table_address = table
+        .as_ref()
+        .map(|it| it.address.to_string())
+        .unwrap_or_default();
     if !args.no_bus && args.restore_check_seconds > 0 {
         prepare_resends(&outbox).await;
     }
@@ -228,6 +245,7 @@ async fn relay(args: &RelayArgs) -> Result<u8, Failure> {
         listener,
         spool: args.spool.clone(),
         partner_spool: args.partner_spool.clone(),
+        table,
         store,
         receipts_listener,
         accepts_row_security: args.accept_row_security,
@@ -237,11 +255,12 @@ async fn relay(args: &RelayArgs) -> Result<u8, Failure> {
         },
     };
     match relay::run(options, &stop).await {
-        Ok(()) => match before {
-            Some([refused, ..]) => job_result(args, &outbox, &targets, refused).await,
+        Ok(rows) => match before {
+            Some([refused, ..]) => job_result(args, &outbox, &targets, refused, &rows).await,
             None => Ok(exit::DONE),
         },
         Err(RelayError::Spool(error)) => Err(Failure::new(exit::UNUSABLE, error)),
+        Err(RelayError::Table(error)) => Err(super::table::failed(&table_address, &error)),
         Err(error @ RelayError::Replaced { .. }) => Err(Failure::new(
             exit::FAILED,
             anyhow!(
@@ -301,6 +320,7 @@ async fn job_result(
     outbox: &Outbox,
     targets: &[String],
     refused_before: u64,
+    rows: &UnsentRows,
 ) -> Result<u8, Failure> {
     let [refused, pending, parked] = count(outbox, targets).await?;
     let hidden = outbox.row_security_warning().await;
@@ -309,7 +329,14 @@ async fn job_result(
         .is_some()
         && !args.accept_row_security;
     outbox.close().await;
-    let refused = refused.saturating_sub(refused_before);
+    if rows.waiting > 0 {
+        tracing::warn!(
+            rows = rows.waiting,
+            "rows of storybus_outgoing wait for the next run"
+        );
+    }
+    let refused = refused.saturating_sub(refused_before) + rows.not_enqueued;
+    let pending = pending + rows.waiting;
     if refused + pending + parked == 0 {
         return Ok(if may_hide { exit::GAVE_UP } else { exit::DONE });
     }

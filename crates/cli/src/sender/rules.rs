@@ -103,12 +103,21 @@ What to do: nothing. If it was a mistake: its key is never sent again, so enqueu
 (storybus outbox show --payload KEY prints it).",
     ),
     (
+        "table.invalid_row",
+        "A row of storybus_outgoing is no valid message, and was not enqueued. Its target, message_key and order_group must be printable ASCII
+without spaces. The column last_detail says which one is not.
+
+Whose fault: the program's that wrote the row.
+What to do: correct the program. Unless may_have_arrived is 1, delete the row and insert the message again. Later rows of its order
+group have been sent meanwhile.",
+    ),
+    (
         "outbox.key_reused",
-        "A file of a spool has the key of a message in the outbox, and other content. It was not enqueued. For the bus the key is the
+        "A file of a spool, or a row of storybus_outgoing, has the key of a message in the outbox, and other content. It was not enqueued. For the bus the key is the
 message_id. For a partner it is the control number, or follows from the template edi.key.
 
-Whose fault: the program's that wrote the file.
-What to do: if the program has built the same message again, with a new timestamp for example, delete the file: the outbox has
+Whose fault: the program's that wrote it.
+What to do: if the program has built the same message again, with a new timestamp for example, delete the file or row: the outbox has
 the message, and under a new key the receiver would get it twice. Use a new key only for a new message, or to correct
 one after the receiver has confirmed that it has not processed it.
 
@@ -222,6 +231,7 @@ mod tests {
             "operator.dropped",
             "outbox.key_reused",
             "outbox.forgotten",
+            "table.invalid_row",
             "spool.changed",
             "spool.too_large",
             "spool.unreadable",

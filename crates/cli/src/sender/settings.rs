@@ -140,7 +140,7 @@ impl OutboxArgs {
 }
 
 /// Whether an address has a password in it.
-fn holds_password(address: &str) -> bool {
+pub(super) fn holds_password(address: &str) -> bool {
     let Some((_, rest)) = address.split_once("://") else {
         return address.to_ascii_lowercase().contains("password=");
     };

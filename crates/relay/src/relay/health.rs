@@ -9,6 +9,7 @@ use storybus_sender::ports::{Clock, SystemClock};
 use storybus_sender::relay::Targets;
 
 use super::BUS;
+use super::table::TableReport;
 
 /// A relay takes a step every half second, and one step ends within a minute: after this it is stuck.
 const STUCK: Duration = Duration::from_secs(90);
@@ -22,6 +23,7 @@ const SPOOL_HANGING: Duration = Duration::from_secs(90);
 pub(super) struct Health {
     clock: SystemClock,
     pub(super) targets: Targets,
+    pub(super) table: TableReport,
     state: Mutex<State>,
 }
 
@@ -73,7 +75,7 @@ impl SpoolHealth {
 /// Why a relay is not well.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub(super) struct Reason {
-    /// `outbox`, `row_security`, `spool`, `sender_refused`, `partner_unusable`, `starting` or `stuck`.
+    /// `outbox`, `row_security`, `spool`, `table`, `table_row_locked`, `sender_refused`, `partner_unusable`, `starting` or `stuck`.
     pub(super) reason: &'static str,
     /// The partner that it is about.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -89,6 +91,7 @@ impl Health {
         Self {
             clock,
             targets: Targets::default(),
+            table: TableReport::default(),
             state: Mutex::new(State {
                 well_at: clock.elapsed(),
                 started: false,
@@ -162,7 +165,7 @@ impl Health {
     fn reasons_at(&self, now: Duration) -> Vec<Reason> {
         let state = self.state();
         let seconds = |since: Duration| now.saturating_sub(since).as_secs();
-        let mut reasons = Vec::new();
+        let mut reasons = Vec::from_iter(self.table.reason(now));
         if let Some((detail, since)) = &state.trouble {
             reasons.push(Reason {
                 reason: "outbox",

@@ -19,6 +19,7 @@ use storybus_sender::relay::{Attempted, Ended, StepTaken};
 
 use super::edi::EdiMetrics;
 use super::spool_metrics::SpoolMetrics;
+use super::table::TableReport;
 use crate::partner_endpoint::TlsMetrics;
 use storybus_host::listener::Certificate;
 use storybus_host::process::ProcessMetrics;
@@ -63,7 +64,7 @@ pub(crate) struct Metrics {
 
 impl Metrics {
     /// Nothing yet, of a relay with these targets.
-    pub(crate) fn new(targets: &[String], tls: Option<Certificate>) -> Self {
+    pub(super) fn new(targets: &[String], tls: Option<Certificate>, table: &TableReport) -> Self {
         let mut all = Registry::default();
         all.register_collector(Box::new(ProcessMetrics));
         let registry = all.sub_registry_with_prefix("storybus_sender");
@@ -109,6 +110,7 @@ impl Metrics {
             }),
         );
         TlsMetrics::register(registry, tls);
+        table.register(registry);
         let metrics = Self {
             edi: EdiMetrics::register(registry),
             spool: SpoolMetrics::register(registry),
@@ -280,7 +282,7 @@ mod tests {
 
     #[test]
     fn is_in_the_text_format() {
-        let metrics = Metrics::new(&["bus".to_owned()], None);
+        let metrics = Metrics::new(&["bus".to_owned()], None, &TableReport::default());
         for rule in [
             "message.in_flight",
             "http.502",

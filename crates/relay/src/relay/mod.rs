@@ -1,7 +1,7 @@
 //! The relay: sends what is in an outbox, for as long as it runs.
 //!
 //! The sending itself is [`storybus_sender::relay`]. Here is what a long-running process adds to it: `/healthz` and
-//! `/metrics`, the log, the directories of files that it watches (`spool`), and an end in good order.
+//! `/metrics`, the log, the directories of files that it watches (`spool`), a table in MySQL (`table`), and an end in good order.
 
 mod edi;
 pub mod events;
@@ -11,14 +11,17 @@ mod idle_targets;
 mod metrics;
 mod monitoring;
 mod observer;
+mod portions;
 mod receipts;
 mod replaced;
 mod spool;
 mod spool_metrics;
+pub mod table;
 mod unroutable;
 
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
 use storybus_edi::{Partner, Receipts, Store};
 use storybus_sender::outbox::{Outbox, OutboxError};
@@ -35,12 +38,20 @@ use self::observer::RelayObserver;
 use self::replaced::OpenFile;
 pub use self::spool::has_partner_folders;
 use self::spool::{SpoolContext, Spools};
+use self::table::{TableContext, TableError, TableOptions, TableTask, UnsentRows};
 use storybus_host::listener::Socket;
 use storybus_host::logging::NonBlockingWriter;
 use storybus_host::signals::Stop;
 
 /// The target that is the bus.
 pub const BUS: &str = "bus";
+
+/// The rule of a file or a row whose key was used for other content.
+const KEY_REUSED: &str = "outbox.key_reused";
+/// How long after a look at all files or rows that wait the next one begins, at least.
+const REST_AFTER_SWEEP: Duration = Duration::from_secs(10);
+/// And how many times as long as that look took.
+const RESTS_PER_SWEEP: u32 = 10;
 
 /// How a relay runs.
 pub struct Options {
@@ -56,6 +67,8 @@ pub struct Options {
     pub spool: Option<PathBuf>,
     /// A directory with a folder for each EDI partner.
     pub partner_spool: Option<PathBuf>,
+    /// A table in MySQL whose rows are sent.
+    pub table: Option<TableOptions>,
     /// Gets one line of JSON for each attempt.
     pub attempts: Option<NonBlockingWriter>,
     /// The EDI tables of the outbox.
@@ -86,6 +99,9 @@ pub enum RelayError {
     /// The directory of files cannot be used; nothing was sent.
     #[error(transparent)]
     Spool(anyhow::Error),
+    /// The table in MySQL cannot be used.
+    #[error(transparent)]
+    Table(#[from] TableError),
     /// The outbox is another file by now.
     #[error(
         "{outbox}: the file was replaced or removed while the relay had it open, so what is there now was not looked at"
@@ -99,12 +115,12 @@ pub enum RelayError {
     Outbox(#[from] OutboxError),
 }
 
-/// Runs a relay until it is stopped.
+/// Runs a relay until it is stopped. Returns what is left of its table, if it has ended by itself.
 ///
 /// # Errors
 ///
 /// See [`RelayError`].
-pub async fn run(options: Options, stop: &Stop) -> Result<(), RelayError> {
+pub async fn run(options: Options, stop: &Stop) -> Result<UnsentRows, RelayError> {
     let Options {
         mut setup,
         mut reloads,
@@ -112,6 +128,7 @@ pub async fn run(options: Options, stop: &Stop) -> Result<(), RelayError> {
         listener,
         spool,
         partner_spool,
+        table,
         attempts,
         store,
         receipts_listener,
@@ -119,10 +136,25 @@ pub async fn run(options: Options, stop: &Stop) -> Result<(), RelayError> {
     } = options;
     let clock = SystemClock;
     let tls = receipts_listener.as_ref().and_then(|it| it.certificate.clone());
-    let metrics = Arc::new(Metrics::new(&setup.targets, tls));
     let health = Arc::new(Health::new(clock));
+    let metrics = Arc::new(Metrics::new(&setup.targets, tls, &health.table));
     health.targets.serve(&setup.targets);
-    let observer = RelayObserver::new(attempts.clone(), metrics.clone(), health.clone(), clock);
+    let monitoring = listener
+        .map(|socket| Monitoring::new(outbox.clone(), metrics.clone(), health.clone(), clock).serve(socket));
+    let mut observer = RelayObserver::new(attempts.clone(), metrics.clone(), health.clone(), clock);
+    let mut table = table.map(|table| {
+        let context = TableContext {
+            outbox: outbox.clone(),
+            store: store.clone(),
+            stop: stop.clone(),
+        };
+        TableTask::start(table, context, health.table.clone())
+    });
+    // Before the spools, whose files would look like unfinished messages from before.
+    if let Some(table) = &mut table {
+        observer.table = Some(table.ended.clone());
+        table.ready().await;
+    }
     let context = SpoolContext {
         outbox: outbox.clone(),
         store: store.clone(),
@@ -136,8 +168,6 @@ pub async fn run(options: Options, stop: &Stop) -> Result<(), RelayError> {
     let receipts = watch::Sender::new(setup.receipts.clone());
     let endpoint =
         receipts_listener.map(|socket| receipts::serve(socket, receipts.subscribe(), metrics.clone()));
-    let monitoring = listener
-        .map(|socket| Monitoring::new(outbox.clone(), metrics.clone(), health.clone(), clock).serve(socket));
     let observer = Arc::new(observer);
     tracing::info!(
         version = env!("CARGO_PKG_VERSION"),
@@ -161,6 +191,10 @@ pub async fn run(options: Options, stop: &Stop) -> Result<(), RelayError> {
     // After a reload, the earlier relay ends its attempts while the new one already claims messages.
     let (mut relays, mut lost) = (JoinSet::new(), false);
     let ran = loop {
+        // The table may have forbidden every attempt.
+        if stop.is_requested() {
+            break Ok(Ok(Ok(())));
+        }
         let mut watchers = JoinSet::new();
         health.set_unusable(&setup.unusable);
         spools.serve(&setup.partners, &setup.unusable);
@@ -214,6 +248,10 @@ pub async fn run(options: Options, stop: &Stop) -> Result<(), RelayError> {
         Err(ended) => ended.await,
     };
     tracing::info!("stopping");
+    let unsent = match table {
+        Some(table) => table.finish().await,
+        None => Ok(UnsentRows::default()),
+    };
     spools.finish().await;
     for listener in [endpoint, monitoring].into_iter().flatten() {
         listener.stop().await;
@@ -230,6 +268,7 @@ pub async fn run(options: Options, stop: &Stop) -> Result<(), RelayError> {
         });
     }
     ran.unwrap_or(Ok(()))?;
+    let unsent = unsent?;
     tracing::info!("stopped");
-    Ok(())
+    Ok(unsent)
 }

@@ -119,7 +119,10 @@ async fn healthz(State(relay): State<Arc<Monitoring>>) -> Response {
                 "detail": outage.map(|it| &it.detail),
             })
         });
-    let body = json!({"status": word, "reasons": reasons, "targets": Vec::from_iter(targets)});
+    let mut body = json!({"status": word, "reasons": reasons, "targets": Vec::from_iter(targets)});
+    if let Some(table) = relay.health.table.summary() {
+        body["table"] = json!(table);
+    }
     answer(status, "application/json", format!("{body}\n"))
 }
 

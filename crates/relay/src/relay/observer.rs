@@ -1,4 +1,4 @@
-//! Reports what a relay does: to the log, the metrics, the health, the lines of `--json`, and the spool.
+//! Reports what a relay does: to the log, the metrics, the health, the lines of `--json`, the spool and the table.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -8,6 +8,7 @@ use storybus_sender::answer::Answer;
 use storybus_sender::outbox::{MAY_REPEAT, OutboxError, State, cause};
 use storybus_sender::ports::{Clock, SystemClock};
 use storybus_sender::relay::{Attempted, Ended, Observer, ResendEvent, StepTaken, TargetChange};
+use tokio::sync::mpsc;
 
 use super::events;
 use super::health::Health;
@@ -24,6 +25,7 @@ pub(super) struct RelayObserver {
     clock: SystemClock,
     logged_at: Mutex<Option<Duration>>,
     pub(super) spools: EndedKeys,
+    pub(super) table: Option<mpsc::Sender<(String, String)>>,
 }
 
 impl RelayObserver {
@@ -40,6 +42,7 @@ impl RelayObserver {
             clock,
             logged_at: Mutex::new(None),
             spools: EndedKeys::default(),
+            table: None,
         }
     }
 }
@@ -185,6 +188,10 @@ impl Observer for RelayObserver {
             State::Pending => {}
         }
         self.spools.send(target, key);
+        if let Some(table) = &self.table {
+            // If the channel is full, the table's next sweep finds the message.
+            drop(table.try_send((target.to_owned(), key.to_owned())));
+        }
     }
 
     fn taken_over(&self, target: &str, key: &str) {

@@ -18,7 +18,7 @@ struct Addition {
     triggers_sql: &'static str,
 }
 
-const ADDITIONS: [Addition; 2] = [
+const ADDITIONS: [Addition; 3] = [
     Addition {
         tables: &["sender_evidence", "sender_database"],
         tables_sql: include_str!("../../migrations/evidence.sql"),
@@ -28,6 +28,12 @@ const ADDITIONS: [Addition; 2] = [
     Addition {
         tables: &["sender_buses", "sender_story_epochs"],
         tables_sql: include_str!("../../migrations/resends.sql"),
+        triggers: &[],
+        triggers_sql: "",
+    },
+    Addition {
+        tables: &["sender_identity"],
+        tables_sql: include_str!("../../migrations/identity.sql"),
         triggers: &[],
         triggers_sql: "",
     },

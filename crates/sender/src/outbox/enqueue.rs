@@ -2,9 +2,9 @@
 
 use std::sync::LazyLock;
 
-use super::State;
 use super::conn::{Arg, Conn, Sql};
 use super::error::{EnqueueError, OutboxError, Trouble};
+use super::{State, failover};
 use crate::message::{Message, PayloadHash};
 
 /// What came of it.
@@ -90,6 +90,7 @@ pub(crate) async fn alone(mut conn: Conn<'_>, message: &Message) -> Result<Enque
 pub(crate) async fn together(
     mut conn: Conn<'_>,
     messages: &[Message],
+    unsure_since: &[Option<i64>],
 ) -> Result<Vec<Enqueued>, (usize, EnqueueError)> {
     let at = |place| move |error: sqlx::Error| (place, EnqueueError::from(error));
     conn.begin("BEGIN IMMEDIATE", "BEGIN").await.map_err(at(0))?;
@@ -105,6 +106,13 @@ pub(crate) async fn together(
             rounds.run(&mut conn, tasks).await?
         }
     };
+    let doubts = enqueued.iter().zip(unsure_since).filter_map(|pair| match pair {
+        (Enqueued::New { id }, Some(since)) => Some([*id, *since]),
+        _ => None,
+    });
+    failover::put_in_doubt(&mut conn, &Vec::from_iter(doubts))
+        .await
+        .map_err(at(0))?;
     conn.commit().await.map_err(at(0))?;
     Ok(enqueued)
 }

@@ -12,7 +12,7 @@ use std::time::Duration;
 use super::conn::{Arg, Conn, Row, Sql};
 use super::entry::{DATABASE_CHANGED, DATABASE_CHANGED_DETAIL};
 use super::lock::{self, Lock};
-use super::{OutboxError, evidence};
+use super::{OutboxError, evidence, write};
 
 /// Keeps a transaction short, whatever the backlog.
 const MARKED_AT_ONCE: i64 = 5_000;
@@ -41,6 +41,21 @@ fn mark(is_older: &str) -> Sql {
             last_detail = CASE state WHEN 'pending' THEN $2 ELSE last_detail END
         WHERE id IN ({pending} UNION ALL {parked} ORDER BY id LIMIT $3) RETURNING id"
     ))
+}
+
+/// Puts messages in doubt that have just been enqueued. Each has its id, and since when it may have arrived.
+pub(super) async fn put_in_doubt(conn: &mut Conn<'_>, messages: &[[i64; 2]]) -> Result<(), sqlx::Error> {
+    if messages.is_empty() {
+        return Ok(());
+    }
+    let update = Sql::new(
+        "UPDATE sender_log SET unsure_since = v.since, last_rule = $2, last_detail = $3
+         FROM (SELECT CAST(value ->> 0 AS BIGINT) AS of_id, CAST(value ->> 1 AS BIGINT) AS since FROM {rows}) AS v
+         WHERE id = v.of_id",
+    );
+    let rows = write::rows(messages);
+    let args = [rows.as_str(), DATABASE_CHANGED, DATABASE_CHANGED_DETAIL].map(Arg::Text);
+    conn.run(&update, &args).await.map(drop)
 }
 
 static HAS_ORIGINS: LazyLock<Sql> = LazyLock::new(|| {

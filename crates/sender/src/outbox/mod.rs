@@ -21,6 +21,7 @@ mod error;
 pub(crate) mod evidence;
 pub mod extension;
 mod failover;
+mod identity;
 mod lock;
 mod migrate;
 #[cfg(test)]
@@ -50,6 +51,8 @@ use std::time::Duration;
 use storybus_protocol::restore::NewestRestore;
 use tokio::sync::{Mutex, Notify};
 
+#[cfg(feature = "postgres")]
+pub use address::server;
 pub use arrival::{ArrivalEvidence, ArrivalStatus};
 pub use availability::GatewayOutage;
 pub(crate) use availability::{GATEWAY_FAILURES_TO_PROBE, GATEWAY_STATUSES, MESSAGES_OF_CERTAIN_OUTAGE};
@@ -61,6 +64,7 @@ pub use entry::{
 };
 pub use error::{EnqueueError, OperatorError, OutboxError, Trouble};
 pub use evidence::{EvidenceRecord, PartnerResponse};
+pub use identity::OutboxIdentity;
 pub use migrate::{Database, Migrated, schema, upgrade_schema};
 pub(crate) use place::Own;
 pub use state::State;
@@ -210,7 +214,14 @@ impl Outbox {
     /// Notes that the database may have lost attempts: every pending or parked message may have arrived.
     /// Returns how many were not in doubt before.
     pub async fn mark_restored(&self) -> Result<u64, OutboxError> {
+        at_desk!(self, conn => identity::note_restore(conn))?;
         at_desk!(self, conn => failover::check_once(conn, self.file(), true))
+    }
+
+    /// Which outbox this is. It [notices a failover](Self::notice_failover) first.
+    pub async fn identity(&self) -> Result<OutboxIdentity, OutboxError> {
+        self.notice_failover().await?;
+        at_desk!(self, conn => identity::read(conn))
     }
 
     /// The partner's answers to the message with this number, and what operators did, oldest first. Of the
@@ -246,13 +257,23 @@ impl Outbox {
         &self,
         messages: &[Message],
     ) -> Result<Vec<Enqueued>, (usize, EnqueueError)> {
+        self.enqueue_in_doubt(messages, &[]).await
+    }
+
+    /// [`enqueue_together`](Self::enqueue_together) for messages that a lost outbox may have sent. `unsure_since` has
+    /// the time since which each may have arrived, if it may. Such a message is treated as after a restore.
+    pub async fn enqueue_in_doubt(
+        &self,
+        messages: &[Message],
+        unsure_since: &[Option<i64>],
+    ) -> Result<Vec<Enqueued>, (usize, EnqueueError)> {
         let mut desk = self.shared.desk.lock().await;
         let mut own = self
             .connection(&mut desk)
             .await
             .map_err(|error| (0, error.into()))?;
         // A connection on which this fails is dropped, and with it what it has written.
-        let enqueued = enqueue::together(self.limited(&mut own), messages).await?;
+        let enqueued = enqueue::together(self.limited(&mut own), messages, unsure_since).await?;
         *desk = Some(own);
         drop(desk);
         self.wake();

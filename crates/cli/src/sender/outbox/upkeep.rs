@@ -24,6 +24,9 @@ pub(crate) struct SchemaArgs {
     /// Print it for SQLite [default: for the kind of database that --outbox is]
     #[arg(long)]
     sqlite: bool,
+    /// Print the table for MySQL or MariaDB instead, from which `storybus relay --from-table` takes messages
+    #[arg(long, conflicts_with_all = ["postgres", "sqlite", "edi"])]
+    mysql: bool,
     /// Print what the outbox of an earlier release lacks. Running it again changes nothing
     #[arg(long)]
     upgrade: bool,
@@ -33,6 +36,9 @@ pub(crate) struct SchemaArgs {
 }
 
 pub(super) fn schema(args: &SchemaArgs, outbox: &Outbox) -> Result<(), Failure> {
+    if args.mysql {
+        return output::text(storybus_relay::relay::table::SCHEMA);
+    }
     if args.edi {
         return output::text(storybus_edi::SCHEMA);
     }

@@ -15,12 +15,12 @@ use storybus_sender::ports::Clock as _;
 use super::Spool;
 use super::answer::{Answer, Fault, is_about};
 use super::folder::{self, End};
+use crate::relay::KEY_REUSED;
+use crate::relay::portions::Portions;
 use storybus_host::text_file;
 
 /// The rule of a file that is no message.
 const NOT_AN_ENVELOPE: &str = "spool.not_an_envelope";
-/// The rule of a file whose key was used for other content.
-const KEY_REUSED: &str = "outbox.key_reused";
 /// How many bytes are enqueued together, unless one file has more. The next batch has the rest.
 const BYTES: u64 = 4 * 1024 * 1024;
 /// One byte more than a message may have tells that it has too many; UTF-16 has twice as many, and a mark.
@@ -111,15 +111,15 @@ impl Spool {
             .map_err(|error| Fault::new(NOT_AN_ENVELOPE, error.to_string()))
     }
 
-    /// Enqueues them in their order, and a refused one fails alone. Those before it are committed first, because
-    /// one of them may be the reason. Returns those that the outbox knew already.
+    /// Enqueues them in their order, and a refused one fails alone. Returns those that the outbox knew already.
     async fn enqueue(&self, names: &[OsString], messages: &mut [Message]) -> Result<BTreeSet<Known>> {
-        let (mut start, mut end, mut tries) = (0, messages.len(), 0);
+        let (mut portions, mut tries) = (Portions::of(messages.len()), 0);
         let mut known = BTreeSet::new();
-        while start < messages.len() {
-            let error = match self.enqueue_together(&messages[start..end]).await {
+        while let Some(portion) = portions.current() {
+            let start = portion.start;
+            let error = match self.enqueue_together(&messages[portion.clone()]).await {
                 Ok(enqueued) => {
-                    for (at, enqueued) in (start..end).zip(enqueued) {
+                    for (at, enqueued) in portion.zip(enqueued) {
                         let key = &messages[at].key;
                         if let Enqueued::Known {
                             state: State::Delivered,
@@ -134,7 +134,7 @@ impl Spool {
                             matches!(enqueued, Enqueued::Known { .. }).then(|| Known::Other(key.clone())),
                         );
                     }
-                    (start, end) = (end, messages.len().min(end + 2 * (end - start)));
+                    portions.committed();
                     continue;
                 }
                 Err((_, Error::Enqueue(EnqueueError::Conflict(_)))) if tries < TRIES => {
@@ -143,7 +143,7 @@ impl Spool {
                 }
                 Err((0, error)) => error,
                 Err((place, _)) => {
-                    end = start + place;
+                    portions.cut_before(place);
                     continue;
                 }
             };
@@ -168,8 +168,7 @@ impl Spool {
                 error => return Err(error.into()),
             };
             self.fail(&names[start], Some(message.key.as_str()), &fault)?;
-            // More may be refused, and a refusal undoes its whole batch. So the batches begin small again.
-            (start, end) = (start + 1, messages.len().min(start + 2));
+            portions.skip_first();
         }
         Ok(known)
     }

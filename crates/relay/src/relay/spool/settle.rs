@@ -16,12 +16,10 @@ use super::answer::{Answer, Fault, is_about};
 use super::changes::{DoneFile, Stamp};
 use super::folder::{End, answer_of, put, remove_answer};
 use super::{Spool, key_folder};
+use crate::relay::{REST_AFTER_SWEEP, RESTS_PER_SWEEP};
 
 /// How many of those that wait are looked up at once.
 pub(super) const SLICE: usize = 200;
-/// How long after a look at all of them the next one begins, at least; and how many times as long as the look took.
-const REST: Duration = Duration::from_secs(10);
-const RESTS: u32 = 10;
 /// What one lookup counts for at most. The rest was a wait, as for a lock, which has cost the database nothing.
 const LONGEST_LOOKUP: Duration = Duration::from_secs(1);
 /// The rule of a file whose message the outbox does not know.
@@ -80,7 +78,7 @@ impl Spool {
             Ok(found) => found,
             Err(error) => {
                 self.stays(&places[0], &error);
-                self.sweep.next_at = self.clock.elapsed() + REST;
+                self.sweep.next_at = self.clock.elapsed() + REST_AFTER_SWEEP;
                 return Ok(false);
             }
         };
@@ -100,7 +98,7 @@ impl Spool {
             // One that always fails must not stop those behind it. A second in a row looks like a disk that fails: after a rest it goes on behind
             // that one.
             if std::mem::replace(&mut self.sweep.failing, true) {
-                self.sweep.next_at = ended + REST;
+                self.sweep.next_at = ended + REST_AFTER_SWEEP;
                 return Ok(false);
             }
         }
@@ -116,14 +114,15 @@ impl Spool {
         while self.sweep.listed.len() < SLICE
             && let Some(entry) = entries.next()
         {
-            let entry = entry.inspect_err(|_| self.sweep.next_at = self.clock.elapsed() + REST)?;
+            let entry =
+                entry.inspect_err(|_| self.sweep.next_at = self.clock.elapsed() + REST_AFTER_SWEEP)?;
             self.sweep.listed.extend(entry.file_name().into_string().ok());
         }
         if !self.sweep.listed.is_empty() {
             self.sweep.under_way = Some((entries, took));
             return Ok(true);
         }
-        self.sweep.next_at = self.clock.elapsed() + REST.max(took * RESTS);
+        self.sweep.next_at = self.clock.elapsed() + REST_AFTER_SWEEP.max(took * RESTS_PER_SWEEP);
         if !std::mem::take(&mut self.sweep.has_disk_fault_in_look) {
             self.sweep.disk_fault = None;
         }

@@ -2,6 +2,8 @@
 
 #[cfg(feature = "postgres")]
 pub(super) mod postgres;
+#[cfg(feature = "postgres")]
+pub mod server;
 
 use std::path::Path;
 
@@ -58,6 +60,9 @@ impl Address {
             "sqlite" | "" => sqlite(address),
             #[cfg(not(feature = "sqlite"))]
             "sqlite" | "" => Err(bad("this program was built without SQLite")),
+            "mysql" | "mariadb" => Err(bad(
+                "MySQL holds no outbox, but `storybus relay --from-table` moves rows from there into one",
+            )),
             _ => Err(bad("it is neither on SQLite nor on PostgreSQL")),
         }
     }

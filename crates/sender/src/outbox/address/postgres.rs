@@ -1,17 +1,15 @@
 //! The URL of a PostgreSQL database, with the settings that libpq knows.
 
-use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::str::FromStr as _;
 use std::time::Duration;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use sqlx::ConnectOptions as _;
 use sqlx::postgres::{PgConnectOptions, PgSslMode};
 use storybus_protocol::pem;
 use url::Url;
 
+use super::server::{is_loopback, require_encoded_password, system_certificates};
 use super::{OutboxError, bad};
 
 /// How long connecting to PostgreSQL may take, unless the address says otherwise.
@@ -73,11 +71,7 @@ pub(in crate::outbox) struct Settings {
 
 /// Reads the URL of a PostgreSQL database.
 pub(in crate::outbox) fn parse(address: &str) -> Result<Settings, OutboxError> {
-    if !is_encoded(address.split_once(':').unwrap_or_default().1) {
-        return Err(bad(
-            "it has a second @, or a /, ? or # before the @: percent-encode the password (@ is %40, / is %2F, ? is %3F, # is %23)",
-        ));
-    }
+    require_encoded_password(address).map_err(bad)?;
     let unreadable = || bad("it cannot be read as the URL of a PostgreSQL database");
     let mut url = Url::parse(address).map_err(|_| unreadable())?;
     let mut given: Vec<(String, String)> = url.query_pairs().into_owned().collect();
@@ -245,26 +239,6 @@ fn address_without_host(url: &Url, settings: &[(String, String)]) -> Option<Stri
     if has_host { None } else { address() }
 }
 
-/// The certificates that this machine trusts. sqlx by itself knows only those that it was built with.
-fn system_certificates() -> Vec<u8> {
-    let mut pem = String::new();
-    for certificate in rustls_native_certs::load_native_certs().certs {
-        let text = STANDARD.encode(&certificate);
-        pem.push_str(&format!(
-            "-----BEGIN CERTIFICATE-----\n{text}\n-----END CERTIFICATE-----\n"
-        ));
-    }
-    pem.into_bytes()
-}
-
-/// Whether the user and the password of a URL end at its only `@`. Else a part of the password would be taken for the host, and be shown.
-fn is_encoded(rest: &str) -> bool {
-    let mut parts = rest.split('@');
-    let (user, host, more) = (parts.next().unwrap_or_default(), parts.next(), parts.next());
-    let user = user.trim_start_matches('/');
-    more.is_none() && !rest.contains('#') && (host.is_none() || !user.contains(['/', '?']))
-}
-
 /// Whether the URL or the environment chooses a mode. sqlx takes `prefer` otherwise, with which a false
 /// server gets the password.
 fn names_ssl_mode(settings: &[(String, String)]) -> bool {
@@ -274,13 +248,7 @@ fn names_ssl_mode(settings: &[(String, String)]) -> bool {
 
 fn is_local(options: &PgConnectOptions) -> bool {
     let host = options.get_host();
-    options.get_socket().is_some()
-        || host.starts_with('/')
-        || host.eq_ignore_ascii_case("localhost")
-        || host
-            .trim_matches(['[', ']'])
-            .parse::<IpAddr>()
-            .is_ok_and(|ip| ip.is_loopback())
+    options.get_socket().is_some() || host.starts_with('/') || is_loopback(host)
 }
 
 /// What is to be said of a connection over a network whose other end is not verified.
