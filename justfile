@@ -182,6 +182,10 @@ failover:
     cargo build --no-default-features
     tests/failover/run target/debug/storybus
 
+# The relay's table and the libraries on MySQL 8.4, where CI has MariaDB, with more seeds of kills; needs micromamba
+mysql SEEDS="30": (ci "debian_packages" "program")
+    [ -x target/mysql/bin/mysqld ] || micromamba create --quiet --yes --prefix "$PWD/target/mysql" --channel conda-forge 'mysql-server=8.4'
+    STORYBUS_MYSQLD=$PWD/target/mysql/bin/mysqld STORYBUS_SEEDS={{ SEEDS }} .ci/run mysql libraries
 # A relay with REST, AS2 and AS4 partners behind a failing gateway, on a fake clock
 sender-simulation SEEDS="500":
     STORYBUS_WEEKENDS=8 STORYBUS_SEEDS={{ SEEDS }} cargo test --no-default-features --test edi -- --include-ignored simulation database_faults
@@ -215,6 +219,10 @@ bench-spool FILES="10000":
 bench-distance FOLDER: (ci "program")
     bench/distance.py target/quick/storybus {{ FOLDER }}
 
+# A relay that takes so many rows from MariaDB or MySQL, and its idle cost; takes ten minutes and 5 GB
+bench-table ROWS="1000000":
+    cargo build --profile dist -p storybus-cli --no-default-features
+    bench/table.py target/dist/storybus {{ ROWS }}
 # The processor time, memory and steps of the Lambda functions in both profiles, next to a publish with AWS Powertools; Linux only, and as root for the part with TLS
 bench-functions *ARGS:
     bench/lambda/run {{ ARGS }}

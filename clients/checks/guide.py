@@ -45,6 +45,13 @@ def save_programs(page: Path, where: Path) -> None:
         (where / f"{page.stem}{number}.{ending}").write_text(text, "utf-8")
 
 
+def save_files(page: Path, where: Path) -> None:
+    """Saves the files of a page whose programs the tests run."""
+    for kind, name, block in BLOCK.findall(page.read_text("utf-8")):
+        if kind == "file":
+            (where / name).write_text(block, "utf-8")
+
+
 def interrupt(script: str, pattern: str, where: Path, variables: Variables) -> None:
     log = where.parent / f"{where.name}.log"
     log.unlink(missing_ok=True)

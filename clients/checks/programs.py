@@ -13,6 +13,7 @@ from pathlib import Path
 sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "tools"))
 from devtools.install import install_group as install_group
 from devtools.install import install_newest as install_newest
+from devtools.mysql import mysql as mysql
 from devtools.servers import free_port as free_port
 from devtools.servers import postgres as postgres
 from devtools.servers import postgres_program as postgres_program

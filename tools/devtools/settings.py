@@ -12,8 +12,8 @@ PROGRAM_VARIABLES = frozenset(
 
 
 def is_user_setting(name: str) -> bool:
-    """Whether storybus or a client of PostgreSQL obeys this variable."""
-    return name in PROGRAM_VARIABLES or name.startswith("PG")
+    """Whether storybus or a client of PostgreSQL or MySQL obeys this variable."""
+    return name in PROGRAM_VARIABLES or name.startswith(("PG", "MYSQL_"))
 
 
 def remove_user_settings() -> None:

@@ -4,6 +4,7 @@ import asyncio
 import json
 import selectors
 import sys
+from urllib.parse import urlsplit
 
 import httpx
 from storybus_client import Message
@@ -108,6 +109,18 @@ class Scripted:
         self.requests.append(request)
         self.times.append(now())
         return await self.answer(request)
+
+
+def mysql_login(address):
+    url = urlsplit(address)
+    return {"host": url.hostname, "port": url.port, "user": url.username}, url.path[1:] or None
+
+
+def connect_mysql(address, **options):
+    import pymysql
+
+    login, database = mysql_login(address)
+    return pymysql.connect(**login, database=database, **options)
 
 
 def flask_site(url):

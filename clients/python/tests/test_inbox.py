@@ -7,16 +7,18 @@ import inspect
 import sqlite3
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
-from datetime import datetime, timezone
+from datetime import datetime, timedelta, timezone
 from pathlib import Path
 from types import SimpleNamespace
 
+import aiomysql
 import aiosqlite
 import anyio
 import asyncpg
 import psycopg
 import psycopg2.extras
 import psycopg2.pool
+import pymysql
 import pytest
 import storybus
 from opentelemetry.instrumentation.dbapi import instrument_connection
@@ -26,6 +28,7 @@ from standardwebhooks import Webhook
 from storybus_client import (
     AsyncInbox,
     AsyncStoryOutbox,
+    ConfigError,
     Consumer,
     DatabaseAdapter,
     Inbox,
@@ -38,7 +41,17 @@ from storybus_client import (
     verify_webhook,
 )
 from storybus_client.aws import sqs_handler
-from support import SYSTEM, around_resets, flask_site, now, simulate, snapshots, story
+from support import (
+    SYSTEM,
+    around_resets,
+    connect_mysql,
+    flask_site,
+    mysql_login,
+    now,
+    simulate,
+    snapshots,
+    story,
+)
 
 FIRST, SECOND, THIRD = snapshots(3, "it's 100% :a ? \0" + "é" * 5000)
 inbox = Inbox("desk")
@@ -82,6 +95,28 @@ def django(address):
     return connection
 
 
+def django_on_mysql(address):
+    from django.conf import settings
+    from django.db import connections
+
+    pymysql.install_as_MySQLdb()
+    if not settings.configured:
+        settings.configure()
+    login, name = mysql_login(address)
+    database = {key.upper(): value for key, value in login.items()}
+    database |= {"ENGINE": "django.db.backends.mysql", "NAME": name}
+    connections.settings[name] = connections.configure_settings({"default": database})["default"]
+    return connections[name]
+
+
+def mysql_url(address, driver="pymysql"):
+    return address.replace("mysql", f"mysql+{driver}", 1)
+
+
+def with_aiomysql(connect):
+    return lambda it: connect(**mysql_login(it)[0], db=mysql_login(it)[1])
+
+
 @contextlib.contextmanager
 def flask_session(address):
     app, db = flask_site(url(address))
@@ -123,6 +158,14 @@ SOURCES = {
     "Django": django,
     "Flask-SQLAlchemy": lambda it: until_the_test_ends.enter_context(flask_session(it)),
     "adapter": Adapter,
+    "PyMySQL": connect_mysql,
+    "PyMySQL traced": lambda it: traced(connect_mysql(it)),
+    "PyMySQL autocommit": lambda it: connect_mysql(
+        it, autocommit=True, charset="latin1", cursorclass=pymysql.cursors.DictCursor
+    ),
+    "MySQL Engine": lambda it: create_engine(mysql_url(it)),
+    "MySQL Session": lambda it: orm.Session(create_engine(mysql_url(it))),
+    "MySQL Django": django_on_mysql,
 }
 ASYNC_SOURCES = {
     "aiosqlite": lambda it: lambda: aiosqlite.connect(it),
@@ -131,11 +174,16 @@ ASYNC_SOURCES = {
     "AsyncEngine": lambda it: create_async_engine(url(it)),
     "AsyncSession": lambda it: AsyncSession(create_async_engine(url(it, "asyncpg"))),
     "async_sessionmaker": lambda it: async_sessionmaker(create_async_engine(url(it, "asyncpg"))),
+    "MySQL aiomysql": with_aiomysql(aiomysql.connect),
+    "MySQL aiomysql pool": with_aiomysql(aiomysql.create_pool),
+    "MySQL AsyncEngine": lambda it: create_async_engine(mysql_url(it, "aiomysql")),
 }
 
 
 @pytest.fixture
 def address(name, request):
+    if "MySQL" in name:
+        return request.getfixturevalue("mysql")
     address = "desk.db" if "sqlite" in name else request.getfixturevalue("postgres")
     subprocess.run([storybus.binary(), "outbox", "migrate", "--outbox", address], check=True)
     return address
@@ -150,6 +198,10 @@ def webhook(message, headers=()):
 
 def committed(address):
     """The ids in the outbox, as another connection sees them."""
+    if address.startswith("mysql"):
+        with connect_mysql(address) as db, db.cursor() as cursor:
+            cursor.execute("SELECT message_key FROM storybus_outgoing ORDER BY 1")
+            return [key.decode() for [key] in cursor]
     with contextlib.closing((psycopg if "://" in address else sqlite3).connect(address)) as db:
         return [key for [key] in db.execute("SELECT key FROM sender_log ORDER BY key")]
 
@@ -170,9 +222,15 @@ def test_each_message_has_one_committed_effect(name, address, caplog):
         headers = {"Storybus-Story-Epoch": epoch} if epoch else {}
         message = webhook(story("b", sequence_number=number), headers)
         assert inbox.handle(db, message, enqueue) == is_taken, number
-    assert inbox.reset_story(db, "b") and inbox.handle(db, story("b"), enqueue)
+    assert inbox.reset_story(db, "b") and inbox.handle(db, story("b", sequence_number=2), enqueue)
+    assert all(inbox.handle(db, story(it), enqueue) for it in ("B", "b ", "ḃ", "📰", "🗞"))
+    assert inbox.purge(db, timedelta(days=1)) == 0 and inbox.purge(db, timedelta(days=-1)) == 14
 
     stories = StoryOutbox(SYSTEM)
+    if "MySQL" in name:
+        with pytest.raises(ConfigError, match="On MySQL, lock the story"):
+            inbox.handle(db, story("c"), lambda tx, it: stories.save(tx, it.story))
+        return
     stories.create_table(db)
     for it in snapshots(2, "c"):
         inbox.handle(db, it, lambda tx, it: stories.save(tx, FIRST.story | {"slug": it.message_id}))
@@ -200,6 +258,10 @@ def test_the_same_with_tasks_that_share_the_database(name, address):
         assert committed(address) == [SECOND.message_id]
 
         stories = AsyncStoryOutbox(SYSTEM)
+        if "MySQL" in name:
+            with pytest.raises(ConfigError, match="On MySQL, lock the story"):
+                await stories.create_table(db)
+            return
         await stories.create_table(db)
         for it in snapshots(2, "c"):
             await inbox.handle(
@@ -338,7 +400,11 @@ def test_sqlalchemy_commits_a_transaction_that_has_only_a_message(name, address)
     assert committed(address) == [FIRST.message_id]
 
 
-@pytest.mark.parametrize("name", ["sqlite3", "psycopg", "psycopg2 traced", "scoped_session"])
+WITH_OWN_TRANSACTIONS = ["sqlite3", "psycopg", "psycopg2 traced", "scoped_session"]
+WITH_OWN_TRANSACTIONS += ["PyMySQL", "MySQL Session"]
+
+
+@pytest.mark.parametrize("name", WITH_OWN_TRANSACTIONS)
 def test_record_does_not_take_its_own_uncommitted_row_for_an_effect(name, address):
     db = SOURCES[name](address)
     inbox.create_table(db)
@@ -362,7 +428,7 @@ def test_record_does_not_take_its_own_uncommitted_row_for_an_effect(name, addres
     assert inbox.record(db, webhook(THIRD, of_the_bus))
 
 
-@pytest.mark.parametrize("name", ["sqlite3", "psycopg", "psycopg2 traced", "scoped_session"])
+@pytest.mark.parametrize("name", WITH_OWN_TRANSACTIONS)
 @pytest.mark.parametrize("deliver", [webhook, Received])
 def test_a_test_delivers_twice_inside_its_own_transaction(name, address, deliver):
     db = SOURCES[name](address)
@@ -416,7 +482,7 @@ def test_the_loop_does_not_acknowledge_a_savepoint(bus, postgres):
     assert len(bus.consumer.pull()) == 1
 
 
-@pytest.mark.parametrize("name", ["sqlite3", "psycopg2 pool", "sessionmaker"])
+@pytest.mark.parametrize("name", ["sqlite3", "psycopg2 pool", "sessionmaker", "PyMySQL"])
 def test_a_handler_that_commits_and_then_fails_is_rejected(name, address):
     db = SOURCES[name](address)
     inbox.create_table(db)

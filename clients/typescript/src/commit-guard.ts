@@ -22,7 +22,7 @@ const handling = new WeakMap<Message, Set<Promise<unknown>>>();
 export function* noteRecord(driver: Driver, message: Message, isNew: boolean): Work<void> {
   if (!(guarded.has(message) && driver.canBeLeftOpen)) return;
   if (isNew) {
-    if (driver.isSqlite) yield [`SAVEPOINT ${markOf(message)}`];
+    if (driver.isSqlite || driver.isMySql) yield [`SAVEPOINT ${markOf(message)}`];
     else yield ["SELECT set_config('storybus.mark', ?, true)", markOf(message)];
     recorded.set(message, [...(recorded.get(message) ?? []), driver]);
   } else if (!recorded.has(message) && (yield* undo(driver, message))) {
@@ -63,9 +63,10 @@ export async function requireCommit(message: Message, handler: () => unknown): P
 /** Rolls the open transaction back if it has the message's mark. */
 function* undo(driver: Driver, message: Message): Work<boolean> {
   const mark = markOf(message);
-  const isMarked = driver.isSqlite
-    ? yield* succeeds(`RELEASE ${mark}`)
-    : (yield ["SELECT 1 WHERE current_setting('storybus.mark', true) = ?", mark]) > 0;
+  const isMarked =
+    driver.isSqlite || driver.isMySql
+      ? yield* succeeds(`RELEASE SAVEPOINT ${mark}`)
+      : (yield ["SELECT 1 WHERE current_setting('storybus.mark', true) = ?", mark]) > 0;
   if (isMarked) yield* succeeds("ROLLBACK");
   return isMarked;
 }

@@ -27,8 +27,11 @@ import {
   uuidKey,
 } from "./keys.js";
 import { asMessage, type Message, type MessageLike, Received } from "./message.js";
+import * as mysql from "./mysql.js";
 import type { Logger } from "./settings.js";
 import { finish } from "./unfinished.js";
+
+type InboxKey = [inbox: string, messageId: string];
 
 const TABLES = {
   storybus_inbox:
@@ -54,6 +57,7 @@ const ADVANCE =
   `${SET_NUMBER} AND sequence_number <= ? AND NOT EXISTS (SELECT 1 FROM storybus_inbox_stories` +
   " WHERE consumer = ? AND story_id = ? AND sequence_number > ?)";
 const OWN_ROW = "FROM storybus_inbox WHERE consumer = ? AND message_id = ?";
+const IS_OWN_ROW = `SELECT 1 ${OWN_ROW} AND recorded_at = ?`;
 
 /**
  * Writes a message into the outbox, in the open transaction. `storybus relay` sends it.
@@ -76,6 +80,26 @@ export function* writeToOutbox(driver: Driver, message: Message, target: string)
   const key = uuidKey("message_id", message.messageId);
   const orderGroup = uuidKey("correlation_id", message.correlationId);
   const payload = Buffer.from(message.body);
+  const isNew = yield* driver.isMySql
+    ? mysql.enqueue(target, key, payload, orderGroup)
+    : insertIntoOutbox(driver, target, key, payload, orderGroup);
+  if (isNew !== undefined) return isNew;
+  throw new KeyReusedError(
+    `the outbox has ${key} with other bytes; a new timestamp counts as different.` +
+      " To retry, use the original bytes, or consumers may get the message twice." +
+      " Use a new id only for a new message, or to correct one after the receiver has" +
+      " confirmed that it has not processed it",
+  );
+}
+
+/** True for a new message, false for a known one, and undefined if its key has other bytes. */
+function* insertIntoOutbox(
+  driver: Driver,
+  target: string,
+  key: string,
+  payload: Uint8Array,
+  orderGroup: string,
+): Work<boolean | undefined> {
   const insert =
     "INSERT INTO sender_log (target, key, payload, order_group) VALUES (?, ?, ?, ?)" +
     " ON CONFLICT (target, key) DO NOTHING";
@@ -83,13 +107,7 @@ export function* writeToOutbox(driver: Driver, message: Message, target: string)
   // In SQLite another program may have inserted the payload as text.
   const column = driver.isSqlite ? "CAST(payload AS BLOB)" : "payload";
   const same = `SELECT 1 FROM sender_log WHERE target = ? AND key = ? AND ${column} = ?`;
-  if (yield [same, target, key, payload]) return false;
-  throw new KeyReusedError(
-    `the outbox has ${key} with other bytes; a new timestamp counts as different.` +
-      " To retry, use the original bytes, or consumers may get the message twice." +
-      " Use a new id only for a new message, or to correct one after the receiver has" +
-      " confirmed that it has not processed it",
-  );
+  return (yield [same, target, key, payload]) ? false : undefined;
 }
 
 /** Gives each message one effect. */
@@ -106,6 +124,7 @@ export class Inbox {
   /** Creates the tables if they are missing. */
   createTable<D extends Database>(database: D): Result<D, void> {
     return run(database, function* (driver) {
+      if (driver.isMySql) return yield* mysql.createTables(driver);
       for (const [table, columns] of Object.entries(TABLES)) {
         yield* createTable(driver, table, columns);
       }
@@ -123,7 +142,7 @@ export class Inbox {
     handler: (transaction: TransactionOf<D>, message: M) => unknown,
   ): Promise<boolean> {
     return noteHandling(message, async () => {
-      const key = [this.name, uuidKey("message_id", message.messageId)];
+      const key: InboxKey = [this.name, uuidKey("message_id", message.messageId)];
       const signal = message instanceof Received ? message.signal : undefined;
       let isHandled: boolean | undefined;
       let unfinishedRow: Value[] | undefined;
@@ -139,7 +158,8 @@ export class Inbox {
         unfinishedRow = undefined;
         signal?.throwIfAborted();
         // This fails in an aborted transaction, whose COMMIT would roll back in silence.
-        if (!(await driver.count(`SELECT 1 ${OWN_ROW}`, key))) throw rolledBack();
+        // After a deadlock that the handler has caught, MySQL may have another copy's row.
+        if (!(await driver.count(IS_OWN_ROW, [...key, now]))) throw rolledBack();
         isHandled = true;
       };
       try {
@@ -155,14 +175,15 @@ export class Inbox {
     });
   }
 
-  *#admit(driver: Driver, key: string[], now: number, message: Message): Work<boolean> {
+  *#admit(driver: Driver, key: InboxKey, now: number, message: Message): Work<boolean> {
     yield* requireTransaction(driver);
-    if (!(yield [RECORD, ...key, now])) {
+    if (!(yield* insertId(driver, key, now))) {
       reportSkippedReplay(this.#logger, message);
       return false;
     }
     const version = snapshotVersion(message);
-    if (!version || (yield* advance(this.name, version))) return true;
+    if (!version || (yield* (driver.isMySql ? mysql.advance : advance)(this.name, version)))
+      return true;
     // Without its id, a replay can bring it back after `resetStory`.
     yield [`DELETE ${OWN_ROW}`, ...key];
     reportOutdated(this.#logger, message);
@@ -175,7 +196,7 @@ export class Inbox {
     return run(database, function* (driver): Work<boolean> {
       const messageId = uuidKey("message_id", message.messageId);
       yield* requireTransaction(driver);
-      const isNew = (yield [RECORD, name, messageId, Date.now()]) > 0;
+      const isNew = yield* insertId(driver, [name, messageId], Date.now());
       yield* noteRecord(driver, message, isNew);
       if (!isNew) reportSkippedReplay(logger, message);
       return isNew;
@@ -185,7 +206,8 @@ export class Inbox {
   /** Lets `handle` take the story's next snapshot as a first one. False if it is unknown. */
   resetStory<D extends Database>(database: D, storyId: string): Result<D, boolean> {
     const { name } = this;
-    return run(database, function* (): Work<boolean> {
+    return run(database, function* (driver): Work<boolean> {
+      if (driver.isMySql) return yield* mysql.resetStory(name, storyKey(storyId));
       const sql = "DELETE FROM storybus_inbox_stories WHERE consumer IN (?, ?) AND story_id = ?";
       return (yield [sql, name, epochsOf(name), storyKey(storyId)]) > 0;
     });
@@ -194,17 +216,29 @@ export class Inbox {
   /** Forgets the ids that were recorded before this time. The result is their number. */
   purge<D extends Database>(database: D, before: Date): Result<D, number> {
     const { name } = this;
-    return run(database, function* (): Work<number> {
+    return run(database, function* (driver): Work<number> {
+      if (driver.isMySql) return yield* mysql.purge(name, before.getTime());
       const sql = "DELETE FROM storybus_inbox WHERE consumer = ? AND recorded_at < ?";
       return yield [sql, name, before.getTime()];
     });
   }
 }
 
+/** False for a duplicate. */
+function* insertId(driver: Driver, key: InboxKey, now: number): Work<boolean> {
+  return driver.isMySql ? yield* mysql.record(...key, now) : (yield [RECORD, ...key, now]) > 0;
+}
+
 /** A row that has survived the rollback would make the retry a duplicate, in silence. */
 async function rejectIfCommitted(driver: Driver, row: Value[], cause: unknown): Promise<void> {
+  let isCommitted = false;
+  const look = async (inner: Driver) => {
+    isCommitted = (await inner.count(IS_OWN_ROW, row)) > 0;
+  };
   try {
-    if (!(await driver.count(`SELECT 1 ${OWN_ROW} AND recorded_at = ?`, row))) return;
+    // On a connection of MySQL without autocommit, a lone query would leave a transaction open.
+    await (driver.isMySql ? driver.transaction(look, undefined) : look(driver));
+    if (!isCommitted) return;
   } catch {
     // The caller needs the handler's error, not this one.
     return;
@@ -218,7 +252,7 @@ async function rejectIfCommitted(driver: Driver, row: Value[], cause: unknown): 
 
 function rolledBack(): Error {
   return new TransactionError(
-    "the handler has rolled back: to skip a message, return or throw Reject",
+    "the handler has rolled back, or has caught a deadlock: to skip a message, return or throw Reject",
   );
 }
 

@@ -31,6 +31,16 @@ interface PooledClient extends PostgresClient {
   off(event: "error", listener: () => void): unknown;
 }
 
+/** A connection or a pool of mysql2/promise. */
+export interface MySqlConnection {
+  query(options: { sql: string }): Promise<[unknown, unknown]>;
+  escapeId(name: string): string;
+}
+
+interface MySqlPool extends MySqlConnection {
+  getConnection(): Promise<MySqlConnection & { release(): void; destroy(): void }>;
+}
+
 /** Connects the inbox and the outbox to another framework, whose transactions are a `T`. */
 export interface DatabaseAdapter<T = unknown> {
   readonly dialect: "postgresql" | "sqlite";
@@ -44,7 +54,8 @@ export interface DatabaseAdapter<T = unknown> {
   ): Promise<unknown>;
 }
 
-export type Database = SqliteDatabase | PostgresClient | KnexDatabase | DatabaseAdapter;
+export type Database =
+  SqliteDatabase | PostgresClient | MySqlConnection | KnexDatabase | DatabaseAdapter;
 
 /** What the handler of `inbox.handle` gets. For a pool it is a client. */
 export type TransactionOf<D> =
@@ -52,7 +63,9 @@ export type TransactionOf<D> =
     ? T
     : D extends PostgresClient & { totalCount: number }
       ? Pick<D, "query">
-      : D;
+      : D extends MySqlConnection & { getConnection(): Promise<infer C> }
+        ? C
+        : D;
 
 /** Yields statements with `?` as placeholder, and gets how many rows each changed or found. */
 export type Work<T> = Generator<Statement | RowRequest, T, number>;
@@ -76,10 +89,15 @@ type Body = (driver: Driver, transaction: unknown) => Promise<void>;
 
 type SqliteStatement = ReturnType<SqliteDatabase["prepare"]>;
 
+/** MySQL's code for a setting that cannot change inside a transaction. */
+const IN_TRANSACTION = 1568;
+const HAS_AUTOCOMMIT = "SELECT 1 FROM DUAL WHERE @@autocommit";
+
 const prepared = new WeakMap<SqliteDatabase, Map<string, SqliteStatement>>();
 
 export abstract class Driver {
   abstract readonly isSqlite: boolean;
+  readonly isMySql: boolean = false;
   /** Whether a transaction is open, if the driver tells. */
   abstract readonly isOpen: boolean | undefined;
   /** False if a callback ends each transaction, after which it must get no statement. */
@@ -250,6 +268,77 @@ class Postgres extends Driver {
   }
 }
 
+class MySql extends Driver {
+  readonly isSqlite = false;
+  override readonly isMySql = true;
+  readonly isConnection: boolean;
+  readonly isOpen: false | undefined;
+
+  constructor(private readonly connection: MySqlConnection) {
+    super();
+    this.isConnection = !("getConnection" in connection);
+    this.isOpen = this.isConnection ? undefined : false;
+  }
+
+  async count(sql: string, values: Value[]): Promise<number> {
+    const result = await this.#query(sql, values);
+    const count = Array.isArray(result) ? result.length : Object(result).affectedRows;
+    if (typeof count !== "number") throw unsupported();
+    return count;
+  }
+
+  async rows(sql: string, values: Value[]): Promise<unknown[]> {
+    const rows = await this.#query(sql, values);
+    if (!Array.isArray(rows)) throw unsupported();
+    return rows;
+  }
+
+  /** Texts and bytes go as hexadecimal digits, which no character set or option changes. */
+  async #query(text: string, values: Value[]): Promise<unknown> {
+    const literals = values.map((it) =>
+      typeof it === "number" ? `${it}` : `x'${Buffer.from(it).toString("hex")}'`,
+    );
+    let next = 0;
+    const sql = text.replaceAll("?", () => `${literals[next++]}`);
+    const options = { sql, rowsAsArray: true, nestTables: false };
+    const result = await this.connection.query(options);
+    if (!Array.isArray(result)) throw unsupported();
+    return result[0];
+  }
+
+  async transaction(body: Body, signal: Signal): Promise<void> {
+    if (this.isConnection) return takeTurn(this.connection, () => this.#onConnection(body));
+    const connection = await (this.connection as MySqlPool).getConnection();
+    try {
+      await unlessAborted(new MySql(connection).transaction(body, signal), signal);
+    } catch (error) {
+      // Closing the connection also ends the transaction of a handler that hangs.
+      connection.destroy();
+      throw error;
+    }
+    connection.release();
+  }
+
+  async #onConnection(body: Body): Promise<void> {
+    if (await this.run(hasTransaction(this))) throw alreadyOpen();
+    // After BEGIN and a deadlock that the handler has caught, each statement would commit.
+    const hasAutocommit = await this.count(HAS_AUTOCOMMIT, []);
+    const end = async (verb: string) => {
+      await this.count(verb, []);
+      if (hasAutocommit) await this.count("SET autocommit = 1", []);
+    };
+    try {
+      if (hasAutocommit) await this.count("SET autocommit = 0", []);
+      await body(this, this.connection);
+      await end("COMMIT");
+    } catch (error) {
+      // A lost connection has rolled back, and the first error says more.
+      await end("ROLLBACK").catch(() => {});
+      throw error;
+    }
+  }
+}
+
 class Adapted extends Driver {
   readonly isSqlite: boolean;
   readonly isConnection = false;
@@ -262,7 +351,8 @@ class Adapted extends Driver {
     this.isSqlite = adapter.dialect === "sqlite";
     if (!this.isSqlite && adapter.dialect !== "postgresql") {
       throw new ConfigError(
-        `the inbox and the outbox need PostgreSQL or SQLite, not ${adapter.dialect}`,
+        `the inbox and the outbox need PostgreSQL or SQLite here, not ${adapter.dialect}.` +
+          " For MySQL, give a connection or a pool of mysql2/promise",
       );
     }
   }
@@ -310,6 +400,11 @@ export function driverOf(database: Database): Driver {
   }
   if (has("raw") && has("queryBuilder"))
     return new Adapted(fromKnex(database as KnexDatabase), true);
+  if (has("escapeId")) {
+    // These work with callbacks.
+    if (has("promise") || !has("execute")) throw unsupported();
+    return new MySql(database as MySqlConnection);
+  }
   if (has("prepare") && !has("unsafe")) return new Sqlite(database as SqliteDatabase);
   if (has("query")) return new Postgres(database as PostgresClient);
   throw unsupported();
@@ -353,10 +448,13 @@ export function* requireTransaction(driver: Driver): Work<void> {
   // A framework can believe in a transaction that a pool has spread over several connections.
   const isCertain = driver.isSqlite || !(driver instanceof Adapted);
   if (isCertain && driver.isOpen) return;
-  if (!driver.isSqlite && (yield* probeTransaction())) return;
+  if (driver.isMySql) {
+    if (driver.isConnection && (!(yield [HAS_AUTOCOMMIT]) || (yield* probeMySqlTransaction())))
+      return;
+  } else if (!driver.isSqlite && (yield* probeTransaction())) return;
   throw new TransactionError(
     "the connection has no open transaction: begin one, and do your own work in it too." +
-      " With a pool, use the client of pool.connect()",
+      " With a pool, use the client of pool.connect() or pool.getConnection()",
   );
 }
 
@@ -369,8 +467,19 @@ export function* succeeds(sql: string): Work<boolean> {
   }
 }
 
-function* hasTransaction(driver: Driver): Work<boolean> {
-  return driver.isOpen ?? (yield* probeTransaction());
+export function* hasTransaction(driver: Driver): Work<boolean> {
+  return driver.isOpen ?? (yield* driver.isMySql ? probeMySqlTransaction() : probeTransaction());
+}
+
+/** MySQL has no variable that says so. */
+function* probeMySqlTransaction(): Work<boolean> {
+  try {
+    yield ["SET TRANSACTION READ WRITE"];
+    return false;
+  } catch (error) {
+    if (Object(error).errno !== IN_TRANSACTION) throw error;
+    return true;
+  }
 }
 
 /** A local setting outlives its statement only in a transaction. */
@@ -398,7 +507,7 @@ function noRows(): Error {
 
 function unsupported(): Error {
   return new TypeError(
-    "this database cannot be used: give one of better-sqlite3, node:sqlite, pg or Knex, or" +
-      " fromDrizzle(db, sql), or write a DatabaseAdapter",
+    "this database cannot be used: give one of better-sqlite3, node:sqlite, pg, mysql2/promise or" +
+      " Knex, or fromDrizzle(db, sql), or write a DatabaseAdapter",
   );
 }

@@ -1,6 +1,11 @@
 export { Consumer } from "./consumer.js";
 export { enqueue, Inbox } from "./database.js";
-export type { DatabaseAdapter, PostgresClient, SqliteDatabase } from "./drivers.js";
+export type {
+  DatabaseAdapter,
+  MySqlConnection,
+  PostgresClient,
+  SqliteDatabase,
+} from "./drivers.js";
 export {
   BatchError,
   ConfigError,

@@ -26,6 +26,7 @@ import {
   NOT_IN_ATTRIBUTES,
   type PayloadOf,
 } from "./message.js";
+import { refuseMySql } from "./mysql.js";
 import type { Logger } from "./settings.js";
 import type { OriginatingSystem, Payloads, StoryState } from "./som.js";
 import {
@@ -117,7 +118,7 @@ export class StoryOutbox {
 
   /** Creates the table if it is missing. */
   createTable<D extends Database>(database: D): Result<D, void> {
-    return run(database, (driver) => createTable(driver, "storybus_stories", COLUMNS));
+    return run(refuseMySql(database), (driver) => createTable(driver, "storybus_stories", COLUMNS));
   }
 
   /**
@@ -196,12 +197,12 @@ export class StoryOutbox {
 
   /** What has become of the story's last save. Undefined for an unknown story. */
   status<D extends Database>(database: D, storyId: string): Result<D, SaveStatus | undefined> {
-    return run(database, () => readStatus(this.#target, storyId));
+    return run(refuseMySql(database), () => readStatus(this.#target, storyId));
   }
 
   /** Each story's last save and last event, if it is refused, parked or held back. */
   problems<D extends Database>(database: D): Result<D, StoryProblem[]> {
-    return run(database, () => readProblems(this.#target));
+    return run(refuseMySql(database), () => readProblems(this.#target));
   }
 
   /** Continues a story from the bus's last snapshot. False if the table is as far already. */

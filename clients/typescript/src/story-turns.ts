@@ -11,6 +11,7 @@ import {
   requireTransaction,
   type Work,
 } from "./drivers.js";
+import { refuseMySql } from "./mysql.js";
 
 // A local setting ends with its transaction.
 const NAME_TRANSACTION =
@@ -24,7 +25,7 @@ export function inTurn<D extends Database, T>(
   database: D,
   work: (driver: Driver) => Work<T>,
 ): Result<D, T> {
-  const driver = driverOf(database);
+  const driver = driverOf(refuseMySql(database));
   const start = () => driver.run(work(driver));
   // A program may make a new adapter for each call.
   const startInTransaction = async () => after(await driver.run(nameTransaction(driver)), start);

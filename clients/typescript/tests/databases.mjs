@@ -2,6 +2,7 @@
 
 import { execFileSync } from "node:child_process";
 import Database from "better-sqlite3";
+import mysql from "mysql2/promise";
 import pg from "pg";
 import { binary } from "storybus";
 import { temporaryFolder } from "./support.mjs";
@@ -11,6 +12,19 @@ let databases = 0;
 export async function queryPostgres(connectionString, text) {
   const pool = new pg.Pool({ connectionString });
   return (await pool.query(text).finally(() => pool.end())).rows;
+}
+
+export async function queryMySql(uri, text) {
+  const db = await mysql.createConnection({ uri, multipleStatements: true });
+  return (await db.query(text).finally(() => db.end()))[0];
+}
+
+/** Returns the URL of a database with the table `storybus_outgoing`. */
+export async function createOutgoing() {
+  const name = `node_${process.pid}_${databases++}`;
+  const schema = execFileSync(binary(), ["outbox", "schema", "--mysql"]);
+  await queryMySql(process.env.TEST_MYSQL, `CREATE DATABASE ${name}; USE ${name}; ${schema}`);
+  return `${process.env.TEST_MYSQL}/${name}`;
 }
 
 /** Returns the path of a file of SQLite, or a URL of PostgreSQL. */

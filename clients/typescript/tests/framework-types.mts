@@ -3,6 +3,7 @@
 import { sql } from "drizzle-orm";
 import type { NodePgDatabase } from "drizzle-orm/node-postgres";
 import type { Knex } from "knex";
+import type { Connection, Pool } from "mysql2/promise";
 import { enqueue, fromDrizzle, Inbox, type Message } from "storybus-client";
 
 export async function handlers(knex: Knex, drizzle: NodePgDatabase, message: Message) {
@@ -15,4 +16,10 @@ export async function handlers(knex: Knex, drizzle: NodePgDatabase, message: Mes
     // @ts-expect-error: it has the type of Drizzle's transaction
     tx.raw("SELECT 1");
   });
+}
+
+export async function onMySql(pool: Pool, connection: Connection, message: Message) {
+  const inbox = new Inbox("desk");
+  await inbox.handle(pool, message, (tx) => tx.execute("SELECT ?", [tx.threadId]));
+  await inbox.handle(connection, message, (tx): Promise<boolean> => enqueue(tx, message));
 }

@@ -9,6 +9,7 @@ import { sql } from "drizzle-orm";
 import { drizzle } from "drizzle-orm/node-postgres";
 import { drizzle as drizzleOnPostgresJs } from "drizzle-orm/postgres-js";
 import knex from "knex";
+import mysql from "mysql2/promise";
 import pg from "pg";
 import postgres from "postgres";
 import { Webhook } from "standardwebhooks";
@@ -17,7 +18,7 @@ import { sqsHandler } from "storybus-client/aws";
 import { DataSource } from "typeorm";
 import { fromPostgresJs } from "../adapter.mjs";
 import { fromTypeOrm } from "../typeorm.mjs";
-import { createOutbox, queryPostgres } from "./databases.mjs";
+import { createOutbox, createOutgoing, queryMySql, queryPostgres } from "./databases.mjs";
 import { AROUND_RESETS, logger, snapshots, story, system, wait } from "./support.mjs";
 
 const [first, second, third] = snapshots(3, `it's ? \0${"é".repeat(5000)}`);
@@ -61,31 +62,48 @@ const SOURCES = {
     ofDrizzle,
   ],
   "the adapter of the guide": [postgres, (tx, text) => tx.unsafe(text), fromPostgresJs],
+  "a pool of mysql2": [(it) => mysql.createPool(it), query],
+  "a connection of mysql2": [(it) => mysql.createConnection(it), query],
+  "mysql2 with other options": [
+    (uri) =>
+      mysql.createPool({
+        uri,
+        charset: "latin1",
+        nestTables: true,
+        namedPlaceholders: true,
+        flags: ["-FOUND_ROWS"],
+      }),
+    query,
+  ],
 };
 
 async function open(t, name) {
   const [connect, run, adapt = (it) => it] = SOURCES[name];
   const isSqlite = name.includes("sqlite");
-  const address = await createOutbox(t, { isSqlite });
+  const isMySql = name.includes("mysql2");
+  const address = await (isMySql ? createOutgoing() : createOutbox(t, { isSqlite }));
   const ask = isSqlite ? (file, text) => new Database(file).prepare(text).all() : queryPostgres;
   const source = await connect(address);
   t.after(() => (source.$client ?? source).end?.() ?? source.destroy?.());
   const db = adapt(source);
   await inbox.createTable(db);
-  const committed = async () =>
-    (await ask(address, "SELECT key FROM sender_log ORDER BY key")).map((it) => it.key);
-  return { db, run, adapt, isSqlite, committed };
+  const keys = () =>
+    isMySql
+      ? queryMySql(address, "SELECT message_key AS `key` FROM storybus_outgoing ORDER BY 1")
+      : ask(address, "SELECT key FROM sender_log ORDER BY key");
+  const committed = async () => (await keys()).map((it) => String(it.key));
+  return { db, run, adapt, isSqlite, isMySql, committed };
 }
 
 for (const name of Object.keys(SOURCES)) {
   test(`each message has one committed effect with ${name}`, async (t) => {
-    const { db, run, adapt, isSqlite, committed } = await open(t, name);
+    const { db, run, adapt, isSqlite, isMySql, committed } = await open(t, name);
     const store = async (tx, message) => enqueue(adapt(tx), message);
     const fails = (handler, error) => assert.rejects(inbox.handle(db, third, handler), error);
     await assert.rejects(async () => enqueue(db, first), /no open transaction/);
     await fails((tx, it) => store(tx, it).then(() => Promise.reject(new RangeError())), RangeError);
     await fails((tx, it) => inbox.handle(adapt(tx), it, store), /in a transaction already/);
-    if (!isSqlite) {
+    if (!isSqlite && !isMySql) {
       await fails((tx) => run(tx, "SELECT 1 / 0").catch(() => {}));
       await fails(async (tx) => {
         await run(tx, "CREATE TABLE once (n INT UNIQUE DEFERRABLE INITIALLY DEFERRED)");
@@ -110,8 +128,14 @@ for (const name of Object.keys(SOURCES)) {
       assert.equal(await inbox.handle(db, message, store), isTaken, `${number}`);
     }
     assert((await inbox.resetStory(db, "b")) && (await inbox.handle(db, story("b"), store)));
+    assert(await inbox.handle(db, story("b", { sequence_number: 2 }), store));
+    for (const id of ["B", "b ", "ḃ", "📰", "🗞"]) assert(await inbox.handle(db, story(id), store));
 
     const stories = new StoryOutbox(system);
+    if (isMySql) {
+      const saved = inbox.handle(db, story("c"), (tx, it) => stories.save(tx, it.story));
+      return assert.rejects(saved, /On MySQL, lock the story/);
+    }
     await stories.createTable(db);
     const save = (tx, it) => stories.save(adapt(tx), { ...first.story, slug: it.messageId });
     for (const it of snapshots(2, "c")) await inbox.handle(db, it, save);
@@ -212,7 +236,15 @@ test("Drizzle shares the turn of its client, and its pool needs none", async (t)
   assert(await inbox.handle(db, first, nested(db)));
 });
 
-for (const name of ["sqlite", "a pool of pg", "a client of pg", "Knex", "Drizzle"]) {
+for (const name of [
+  "sqlite",
+  "a pool of pg",
+  "a client of pg",
+  "Knex",
+  "Drizzle",
+  "a pool of mysql2",
+  "a connection of mysql2",
+]) {
   test(`a handler that commits and then fails is rejected with ${name}`, async (t) => {
     const { db, run } = await open(t, name);
     const handled = inbox.handle(db, first, async (tx) => {
@@ -238,7 +270,7 @@ async function isAcknowledged(handler, ms = 60_000) {
   return answer.batchItemFailures.length === 0;
 }
 
-for (const name of ["sqlite", "a client of pg"]) {
+for (const name of ["sqlite", "a client of pg", "a connection of mysql2"]) {
   test(`record does not take its own uncommitted row for an effect with ${name}`, async (t) => {
     const { db, run, committed } = await open(t, name);
     const handler = (end) => async (message) => {
@@ -249,7 +281,9 @@ for (const name of ["sqlite", "a client of pg"]) {
     assert(!(await isAcknowledged(handler(assert.fail))));
     assert(!(await isAcknowledged(handler(() => {}))));
     // A later transaction on the same connection is not the handler's.
-    assert(await isAcknowledged(handler(() => run(db, "COMMIT; BEGIN"))));
+    assert(
+      await isAcknowledged(handler(async () => [await run(db, "COMMIT"), await run(db, "BEGIN")])),
+    );
     assert.deepEqual(await committed(), [first.messageId]);
 
     // There is no loop around a webhook.
@@ -265,7 +299,7 @@ for (const name of ["sqlite", "a client of pg"]) {
     for (const it of [webhook(first), webhook(first), new Received(first)]) {
       await run(db, "SAVEPOINT request");
       results.push(await inbox.record(db, it));
-      await run(db, "RELEASE request");
+      await run(db, "RELEASE SAVEPOINT request");
     }
     assert.deepEqual(results, [true, false, false]);
   });

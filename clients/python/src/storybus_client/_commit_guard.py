@@ -34,7 +34,7 @@ async def note_record(database: Database, message: Message, *, is_new: bool) -> 
     if id(message) not in _guarded or database.is_in_test_case:
         return
     if is_new:
-        if database.is_sqlite:
+        if database.is_sqlite or database.is_mysql:
             await database.query(f"SAVEPOINT {_mark(message)}")
         else:
             await database.query("SELECT set_config('storybus.mark', ?, true)", _mark(message))
@@ -90,7 +90,7 @@ async def _undo_if_uncommitted(database: Database, message: Message) -> bool:
 
 
 async def _has_mark(database: Database, message: Message) -> bool:
-    if database.is_sqlite:
+    if database.is_sqlite or database.is_mysql:
         return await database.release_savepoint(_mark(message))
     query = "SELECT 1 WHERE current_setting('storybus.mark', true) = ?"
     return bool(await database.query(query, _mark(message)))

@@ -7,6 +7,7 @@ from datetime import timedelta
 from typing import Any, TypeVar
 from uuid import UUID
 
+from . import _mysql
 from ._commit_guard import note_record
 from ._drivers import Database, awaited, connected, database_of
 from ._errors import KeyReused, Reject, TransactionError
@@ -59,6 +60,7 @@ _ADVANCE = (
 )
 _RESET = "DELETE FROM storybus_inbox_stories WHERE consumer IN (?, ?) AND story_id = ?"
 _OWN_ROW = "FROM storybus_inbox WHERE consumer = ? AND message_id = ?"
+_IS_OWN_ROW = f"SELECT 1 {_OWN_ROW} AND recorded_at = ?"
 _RECORD = (
     "INSERT INTO storybus_inbox (consumer, message_id, recorded_at) VALUES (?, ?, ?)"
     " ON CONFLICT (consumer, message_id) DO NOTHING"
@@ -124,7 +126,11 @@ class AsyncInbox:
         self._name = inbox_name(name, 'Inbox("default")')
 
     async def create_table(self, connection: object) -> None:
-        await create_tables(self._runtime, connection, _TABLES)
+        async with joined_or_committed(self._runtime, connection, is_setup=True) as database:
+            if database.is_mysql:
+                await _mysql.create_tables(database)
+            else:
+                await create_tables(database, _TABLES)
 
     async def handle(
         self, connection: object, message: M, handler: Callable[[Any, M], object]
@@ -156,7 +162,8 @@ class AsyncInbox:
                     afterwards.push_async_callback(_reject_if_committed, database, key, now)
                     raise
                 # This fails in an aborted transaction, whose COMMIT would roll back in silence.
-                is_handled = bool(await database.query(f"SELECT 1 {_OWN_ROW}", *key))
+                # After a deadlock that the handler has caught, MySQL may have another copy's row.
+                is_handled = bool(await database.query(_IS_OWN_ROW, *key, now))
                 if not is_handled:
                     raise _rolled_back()
             # A block can swallow an exception, such as psycopg's Rollback.
@@ -172,15 +179,21 @@ class AsyncInbox:
 
     async def reset_story(self, connection: object, story_id: str | UUID) -> bool:
         async with joined_or_committed(self._runtime, connection) as database:
+            if database.is_mysql:
+                return await _mysql.reset_story(database, self._name, story_key(story_id))
             names = self._name, _EPOCHS.format(self._name)
             return await database.change(_RESET, *names, story_key(story_id)) > 0
 
     async def purge(self, connection: object, older_than: timedelta) -> int:
         async with joined_or_committed(self._runtime, connection) as database:
+            if database.is_mysql:
+                return await _mysql.purge(database, self._name, _millis(older_than))
             return await database.change(_PURGE, self._name, _millis(older_than))
 
     async def _advance(self, database: Database, version: SnapshotVersion) -> bool:
         """Notes the snapshot as its story's newest. False if the inbox has a newer one."""
+        if database.is_mysql:
+            return await _mysql.advance(database, self._name, version)
         story, epoch, number = version
         own, epochs = (self._name, story), (_EPOCHS.format(self._name), story)
         # The next statements then see what a concurrent transaction has committed.
@@ -192,7 +205,10 @@ class AsyncInbox:
     async def _insert(self, database: Database, message: Message, now: int) -> bool:
         message_id = uuid_key("message_id", message.message_id)
         await database.require_transaction()
-        is_new = await database.change(_RECORD, self._name, message_id, now) > 0
+        if database.is_mysql:
+            is_new = await _mysql.record(database, self._name, message_id, now)
+        else:
+            is_new = await database.change(_RECORD, self._name, message_id, now) > 0
         if not is_new:
             report_skipped_replay(message)
         return is_new
@@ -206,13 +222,9 @@ async def write_to_outbox(database: Database, message: Message, target: str) -> 
     key = uuid_key("message_id", message.message_id)
     order_group = uuid_key("correlation_id", message.correlation_id)
     await database.require_transaction()
-    if await database.change(_ENQUEUE, target, key, message.body, order_group):
-        return True
-    # In SQLite another program may have inserted the payload as text.
-    payload = "CAST(payload AS BLOB)" if database.is_sqlite else "payload"
-    same = f"SELECT 1 FROM sender_log WHERE target = ? AND key = ? AND {payload} = ?"
-    if await database.query(same, target, key, message.body):
-        return False
+    write = _mysql.enqueue if database.is_mysql else _enqueue
+    if (is_new := await write(database, target, key, message.body, order_group)) is not None:
+        return is_new
     raise KeyReused(
         f"the outbox has {key} with other bytes; a new timestamp counts as different."
         " To retry, use the original bytes, or consumers may get the message twice."
@@ -221,14 +233,24 @@ async def write_to_outbox(database: Database, message: Message, target: str) -> 
     )
 
 
+async def _enqueue(
+    database: Database, target: str, key: str, body: bytes, order_group: str
+) -> bool | None:
+    """True for a new message, False for a known one, and None if its key has other bytes."""
+    if await database.change(_ENQUEUE, target, key, body, order_group):
+        return True
+    # In SQLite another program may have inserted the payload as text.
+    payload = "CAST(payload AS BLOB)" if database.is_sqlite else "payload"
+    same = f"SELECT 1 FROM sender_log WHERE target = ? AND key = ? AND {payload} = ?"
+    return False if await database.query(same, target, key, body) else None
+
+
 async def _reject_if_committed(database: Database, key: tuple[str, str], recorded_at: int) -> None:
     """A row that has survived the rollback would make the retry a duplicate, in silence."""
     rows = None
     with suppress(Exception):
         async with database.transaction():
-            rows = await database.query(
-                f"SELECT 1 {_OWN_ROW} AND recorded_at = ?", *key, recorded_at
-            )
+            rows = await database.query(_IS_OWN_ROW, *key, recorded_at)
     if rows:
         raise Reject(
             "the handler has committed and then failed, so its work may be incomplete: leave the"
@@ -238,7 +260,8 @@ async def _reject_if_committed(database: Database, key: tuple[str, str], recorde
 
 def _rolled_back() -> TransactionError:
     return TransactionError(
-        "the handler has rolled back: to skip a message, return or raise Reject"
+        "the handler has rolled back, or has caught a deadlock: to skip a message, return or raise"
+        " Reject"
     )
 
 

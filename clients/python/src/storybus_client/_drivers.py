@@ -23,6 +23,9 @@ T = TypeVar("T")
 _NO_TRANSACTION = (0, 4)
 # The SQLSTATE of a write on a standby.
 _READ_ONLY = "25006"
+# MySQL's codes for the same, and for a setting that cannot change inside a transaction.
+_MYSQL_READ_ONLY = (1290, 1792, 1836)
+_MYSQL_IN_TRANSACTION = 1568
 # How long a cancellation waits for a server to begin or end a transaction. It may never answer.
 _CANCEL_SECONDS = 10
 _IS_ASYNC = (
@@ -54,6 +57,7 @@ class DatabaseAdapter(ABC):
 
 class Database(ABC):
     is_sqlite = False
+    is_mysql = False
     #: Whether other objects can stand for the same connection.
     is_adapted = False
 
@@ -113,21 +117,37 @@ class Database(ABC):
 
     async def change(self, sql: str, *values: object) -> int:
         """Asks the database how many rows have changed. `rowcount` may not know yet."""
-        if self.is_sqlite:
+        if self.is_sqlite or self.is_mysql:
             await self.query(sql, *values)
-            [row] = await self.query("SELECT changes() AS count")
+            [row] = await self.query("SELECT changes()" if self.is_sqlite else "SELECT ROW_COUNT()")
         else:
             counted = f"WITH changed AS ({sql} RETURNING 1) SELECT count(*) AS count FROM changed"
             [row] = await self.query(counted, *values)
-        return int(row["count"] if isinstance(row, Mapping) else row[0])
+        return int(first_value(row))
 
     async def release_savepoint(self, name: str) -> bool:
-        """Whether SQLite had it."""
+        """Whether the transaction had it. On PostgreSQL, a missing one would abort that."""
         try:
-            await self.query(f"RELEASE {name}")
+            await self.query(f"RELEASE SAVEPOINT {name}")
         except Exception:
             return False
         return True
+
+    def _set_dialect(self, name: str) -> None:
+        self.is_mysql = name in ("mysql", "mariadb")
+        self.is_sqlite = not self.is_mysql and _is_sqlite(name)
+
+    def _bound(self, sql: str, values: Sequence[object]) -> tuple[str, Sequence[object]]:
+        """MySQL gets texts and bytes as hexadecimal digits, which no character set changes."""
+        if not self.is_mysql:
+            return sql, values
+        data = [it.encode() if isinstance(it, str) else it for it in values]
+        bound = [it.hex() if isinstance(it, bytes | bytearray) else it for it in data]
+        marks = ("UNHEX(?)" if isinstance(it, str) else "?" for it in bound)
+        return re.sub(r"\?", lambda _: next(marks), sql), bound
+
+    async def _has_mysql_autocommit(self) -> bool:
+        return bool(await self.query("SELECT 1 FROM DUAL WHERE @@autocommit"))
 
     async def _done(self, result: Any) -> Any:
         return await awaited(self.runtime, result)
@@ -321,6 +341,51 @@ class _Asyncpg(Database):
         return not self.connection.is_closed() and bool(self.connection.is_in_transaction())
 
 
+class _MySql(Database):
+    """PyMySQL and aiomysql."""
+
+    is_mysql = True
+
+    async def query(self, sql: str, *values: object) -> Any:
+        sql, bound = self._bound(sql, values)
+        cursor = await self._done(self.connection.cursor())
+        return await self._fetch(cursor, sql.replace("?", "%s"), bound)
+
+    async def is_open(self) -> bool:
+        # MySQL has no variable that says so, and the driver's flag misses a SELECT.
+        try:
+            await self.query("SET TRANSACTION READ WRITE")
+        except Exception as error:
+            if mysql_code(error) != _MYSQL_IN_TRANSACTION:
+                raise
+            return True
+        return False
+
+    async def is_transactional(self) -> bool:
+        return not await self._has_mysql_autocommit() or await self.is_open()
+
+    @asynccontextmanager
+    async def transaction(self) -> AsyncIterator[None]:
+        # After BEGIN and a deadlock that the handler has caught, each statement would commit.
+        has_autocommit = await self._has_mysql_autocommit()
+
+        async def end(verb: str) -> None:
+            await self.query(verb)
+            if has_autocommit:
+                await self.query("SET autocommit = 1")
+
+        try:
+            if has_autocommit:
+                await self.query("SET autocommit = 0")
+            yield
+            await self.uninterrupted(end("COMMIT"))
+        except BaseException:
+            # A lost connection has rolled back, and the first error says more.
+            with contextlib.suppress(Exception):
+                await self.uninterrupted(end("ROLLBACK"))
+            raise
+
+
 class _SqlAlchemy(Database):
     """A Connection or a Session. SQLAlchemy commits only if it has seen a statement."""
 
@@ -328,12 +393,13 @@ class _SqlAlchemy(Database):
         super().__init__(runtime, connection)
         self._is_session = hasattr(connection, "get_bind")
         bind = connection.get_bind() if self._is_session else connection
-        self.is_sqlite = _is_sqlite(bind.dialect.name)
+        self._set_dialect(bind.dialect.name)
 
     async def query(self, sql: str, *values: object) -> Any:
         from sqlalchemy import text
 
-        named = {f"v{number}": value for number, value in enumerate(values, 1)}
+        sql, bound = self._bound(sql, values)
+        named = {f"v{number}": value for number, value in enumerate(bound, 1)}
         result = await self._executed(self.connection.execute(text(_numbered(sql, ":v")), named))
         return result.all() if result.returns_rows else []
 
@@ -348,6 +414,8 @@ class _SqlAlchemy(Database):
         """With the isolation level AUTOCOMMIT, SQLAlchemy's transactions do nothing."""
         if self.is_sqlite:
             return await (await self._sqlite_driver()).is_transactional()
+        if self.is_mysql:
+            return not await self._has_mysql_autocommit()
         return not (await self._sync_connection()).connection.dbapi_connection.autocommit
 
     @asynccontextmanager
@@ -408,12 +476,13 @@ class _Django(Database):
 
         # `django.db.connection` stands for another connection in each thread.
         super().__init__(runtime, connections[connection.alias])
-        self.is_sqlite = _is_sqlite(connection.vendor)
+        self._set_dialect(connection.vendor)
         if self.is_sqlite and connection.settings_dict["OPTIONS"].get("autocommit") is True:
             raise TransactionError(_CANNOT_COMMIT.format("Django"))
 
     async def query(self, sql: str, *values: object) -> Any:
-        return await self._fetch(self.connection.cursor(), sql.replace("?", "%s"), values)
+        sql, bound = self._bound(sql, values)
+        return await self._fetch(self.connection.cursor(), sql.replace("?", "%s"), bound)
 
     async def is_open(self) -> bool:
         return self.connection.in_atomic_block or not self.connection.get_autocommit()
@@ -454,6 +523,7 @@ _DRIVERS: dict[str, type[Database]] = {
     "total_changes": _Sqlite,
     "get_dsn_parameters": _Psycopg2,
     "add_notice_handler": _Psycopg,
+    "get_server_info": _MySql,
 }
 # How to take a connection from a pool, and how to return it if not by closing it.
 _POOLS = {"getconn": "putconn", "acquire": "release", "connect": None, "__call__": None}
@@ -506,9 +576,20 @@ async def awaited(runtime: Runtime, result: Any) -> Any:
         return result
     if runtime.is_blocking:
         if isinstance(result, Coroutine):
-            result.close()
+            # That of aiomysql may wrap a future, which cannot be closed.
+            with contextlib.suppress(AttributeError):
+                result.close()
         raise TypeError(_IS_ASYNC)
     return await result
+
+
+def first_value(row: Any) -> Any:
+    return next(iter(row.values())) if isinstance(row, Mapping) else row[0]
+
+
+def mysql_code(error: BaseException) -> object:
+    # SQLAlchemy has the driver's error in `orig`, and Django copies its arguments.
+    return next(iter(getattr(getattr(error, "orig", error), "args", ())), None)
 
 
 class _NoConnection(TransactionError, TypeError):
@@ -548,7 +629,8 @@ async def _is_left_open(driver: _Sqlite) -> bool:
 def _is_read_only(error: Exception) -> bool:
     # SQLAlchemy has the driver's error in `orig`. psycopg2 calls the code `pgcode`.
     of_driver = getattr(error, "orig", error)
-    return _READ_ONLY in (getattr(of_driver, name, None) for name in ("sqlstate", "pgcode"))
+    states = (getattr(of_driver, name, None) for name in ("sqlstate", "pgcode"))
+    return _READ_ONLY in states or mysql_code(error) in _MYSQL_READ_ONLY
 
 
 def _pool_method(source: object) -> str:
@@ -557,13 +639,17 @@ def _pool_method(source: object) -> str:
             return name
     raise TypeError(
         f"a {type(source).__name__} cannot be used: give a connection of sqlite3, aiosqlite,"
-        " psycopg, psycopg2, asyncpg, SQLAlchemy or Django, or write a DatabaseAdapter"
+        " psycopg, psycopg2, asyncpg, PyMySQL, aiomysql, SQLAlchemy or Django, or write a"
+        " DatabaseAdapter"
     )
 
 
 def _is_sqlite(dialect: str) -> bool:
     if dialect not in ("sqlite", "postgresql"):
-        raise ConfigError(f"the inbox and the outbox need PostgreSQL or SQLite, not {dialect}")
+        raise ConfigError(
+            f"the inbox and the outbox need PostgreSQL or SQLite here, not {dialect}. For MySQL,"
+            " give a connection of PyMySQL, aiomysql, SQLAlchemy or Django"
+        )
     return dialect == "sqlite"
 
 

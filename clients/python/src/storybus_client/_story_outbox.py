@@ -15,7 +15,7 @@ from uuid import UUID
 from . import som
 from ._database import write_to_outbox
 from ._drivers import Database, database_of
-from ._errors import InvalidMessage, StoryConflict
+from ._errors import ConfigError, InvalidMessage, StoryConflict
 from ._keys import story_key, uuid_key
 from ._message import Message, MessageLike, as_message
 from ._retry import log
@@ -202,7 +202,8 @@ class AsyncStoryOutbox:
         self._validate = validate
 
     async def create_table(self, connection: object) -> None:
-        await create_tables(self._runtime, connection, {"storybus_stories": _CREATE})
+        async with joined_or_committed(self._runtime, connection, is_setup=True) as database:
+            await create_tables(_supported(database), {"storybus_stories": _CREATE})
 
     async def save(
         self,
@@ -280,11 +281,11 @@ class AsyncStoryOutbox:
 
     async def status(self, connection: object, story_id: str | UUID) -> SaveStatus | None:
         async with joined_or_committed(self._runtime, connection) as database:
-            return await read_status(database, self._target, story_id)
+            return await read_status(_supported(database), self._target, story_id)
 
     async def problems(self, connection: object) -> list[StoryProblem]:
         async with joined_or_committed(self._runtime, connection) as database:
-            return await read_problems(database, self._target)
+            return await read_problems(_supported(database), self._target)
 
     async def adopt(self, connection: object, snapshot: MessageLike) -> bool:
         message = as_message(snapshot)
@@ -310,7 +311,7 @@ class AsyncStoryOutbox:
     @asynccontextmanager
     async def _locked(self, connection: object, story_id: str | UUID) -> AsyncIterator[_StoryRows]:
         """The database's lock does not hold back tasks that share the transaction."""
-        database = database_of(self._runtime, connection)
+        database = _supported(database_of(self._runtime, connection))
         rows = _StoryRows(database, self._target, story_id)
         async with exclusive_transaction(database):
             await database.query(_LOCK, *rows.key)
@@ -345,3 +346,12 @@ def _number(snapshot: Message) -> int:
             " an operator can reset a story whose number is higher"
         )
     return int(number)
+
+
+def _supported(database: Database) -> Database:
+    if database.is_mysql:
+        raise ConfigError(
+            "StoryOutbox needs PostgreSQL or SQLite. On MySQL, lock the story's row, build its next"
+            " snapshot with next_snapshot, and call enqueue"
+        )
+    return database

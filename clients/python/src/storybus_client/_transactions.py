@@ -27,14 +27,13 @@ _in_use: dict[tuple[object, object], Future[None]] = {}
 _enclosing: ContextVar[tuple[Future[None], ...]] = ContextVar("storybus_enclosing", default=())
 
 
-async def create_tables(runtime: Runtime, source: object, tables: Mapping[str, str]) -> None:
+async def create_tables(database: Database, tables: Mapping[str, str]) -> None:
     """`tables` has the statement that creates each table, by its name."""
-    async with joined_or_committed(runtime, source, is_setup=True) as database:
-        if not database.is_sqlite:
-            await database.query(_LOCK_CREATION)
-        for table, create in tables.items():
-            if database.is_sqlite or not await database.query(_IS_PROVIDED, table):
-                await database.query(create)
+    if not database.is_sqlite:
+        await database.query(_LOCK_CREATION)
+    for table, create in tables.items():
+        if database.is_sqlite or not await database.query(_IS_PROVIDED, table):
+            await database.query(create)
 
 
 @asynccontextmanager
@@ -46,7 +45,9 @@ async def joined_or_committed(
         # sqlite3 can be in a transaction at all times. Then only the setup may commit it, unless
         # this call has opened the connection, and will close it.
         may_commit = is_setup or database.connection is not source
-        if await database.has_work() or (not may_commit and await database.is_open()):
+        # MySQL creates tables outside of transactions.
+        is_outside = is_setup and database.is_mysql
+        if is_outside or await database.has_work() or (not may_commit and await database.is_open()):
             yield database
         else:
             async with database.transaction():

@@ -1,0 +1,11 @@
+<project xmlns="http://maven.apache.org/POM/4.0.0">
+  <!-- Only names the drivers of Trial.java. -->
+  <modelVersion>4.0.0</modelVersion>
+  <groupId>storybus</groupId>
+  <artifactId>mysql-trial</artifactId>
+  <version>0</version>
+  <dependencies>
+    <dependency><groupId>com.mysql</groupId><artifactId>mysql-connector-j</artifactId><version>8.4.0</version></dependency>
+    <dependency><groupId>org.mariadb.jdbc</groupId><artifactId>mariadb-java-client</artifactId><version>3.5.11</version></dependency>
+  </dependencies>
+</project>

@@ -1,0 +1,72 @@
+"""Which outbox has the table."""
+
+import contextlib
+
+from vendor import Vendor, until
+
+
+def hold_back(vendor, *keys):
+    """Starts a relay, whose partner lets these rows wait."""
+    vendor.partner.respond = lambda key: 429
+    vendor.insert(*keys)
+    relay = vendor.relay()
+    vendor.reaches("pending", *keys)
+    return relay
+
+
+def stop(relay):
+    relay.process.terminate()
+    assert relay.ends() == 0
+
+
+def test_a_second_outbox_is_refused_and_a_second_relay_of_the_same_takes_over(vendor, tmp_path):
+    first = hold_back(vendor, "held")
+    stranger, twin = vendor.relay(outbox="other.db"), vendor.relay().becomes("standby")
+    (folder := tmp_path / "sport").mkdir()
+    with contextlib.closing(Vendor(vendor.server, folder)) as neighbour:
+        neighbour.insert("sport")
+        neighbour.relay()
+        neighbour.reaches("delivered", "sport")
+    assert "table" in stranger.reasons() and twin.health()["status"] == "ok"
+    # The owner keeps the table when its relay has to connect again.
+    for (session,) in vendor.sql(
+        "SELECT id FROM information_schema.processlist WHERE db = DATABASE()"
+        " AND id <> CONNECTION_ID() ORDER BY id LIMIT 1"
+    ):
+        vendor.sql(f"KILL {session}")
+    assert stranger.ends() == 2 and "another outbox" in stranger.log()
+    stop(first)
+    vendor.partner.respond = lambda key: 200
+    vendor.insert("later")
+    vendor.reaches("delivered", "held", "later")
+    assert sorted(vendor.partner.booked) == ["held", "later"]
+
+
+def test_an_outbox_that_comes_back_sends_nothing_until_its_messages_are_settled(vendor):
+    stop(hold_back(vendor, "held"))
+    vendor.partner.respond = lambda key: 200
+    other = vendor.relay(outbox="other.db")
+    vendor.reaches("parked", "held")
+    assert vendor.row("held", "may_have_arrived") == (1,)
+    vendor.operate("resend", "held", "--target=forgetful", "--yes", outbox="other.db")
+    vendor.reaches("delivered", "held")
+    stop(other)
+
+    unreachable = vendor.relay(url="mysql://relay@127.0.0.1:1/news").becomes("failing")
+    until(lambda: unreachable.metric("table_failures_total") > 3)
+    stop(unreachable)
+    former = vendor.relay()
+    assert former.ends() == 2 and "outbox confirm" in former.log()
+    vendor.operate("confirm", "held", "--target=forgetful", "--yes")
+    vendor.insert("later")
+    assert vendor.relay("--until-empty").ends() == 0
+    assert vendor.partner.booked == ["held", "later"]
+
+
+def test_a_row_with_other_bytes_is_not_taken_for_the_message_of_its_key(vendor):
+    vendor.insert("invoice")
+    assert vendor.relay("--until-empty").ends() == 0
+    vendor.sql("UPDATE storybus_outgoing SET state = 'pending', payload = '[]'")
+    assert vendor.relay("--until-empty").ends() == 3
+    result = vendor.row("invoice", "state, last_rule, may_have_arrived")
+    assert result == ("not_enqueued", "outbox.key_reused", 1)
