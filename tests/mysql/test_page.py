@@ -76,7 +76,7 @@ def test_the_saves_of_two_processes_arrive_in_order(vendor, bus, recipe):
     assert vendor.relay("--until-empty", bus=True).ends() == 0
     stories = []
     while lines := vendor.program.run("pull", "--json").splitlines():
-        stories += [json.loads(json.loads(line)["body"])["payload"] for line in lines]
+        stories += [json.loads(line)["envelope"]["payload"] for line in lines]
     assert [it["sequence_number"] for it in stories] == list(range(1, 41))
     assert {it["headline"] for it in stories} == {HEADLINE}
 

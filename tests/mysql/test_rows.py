@@ -11,7 +11,7 @@ RESULT = "state, may_have_arrived, last_status, last_rule"
 
 
 def test_each_row_gets_its_result_and_follows_the_operator(vendor):
-    vendor.partner.respond = lambda key: {"refused": 422, "doubtful": 500}.get(key, 200)
+    vendor.partner.respond = lambda key: {"refused": 402, "doubtful": 500}.get(key, 200)
     odd = "it's\\100%;--"
     vendor.insert("Ab", "aB", odd, "refused", "doubtful", payload=bytes(range(256)))
     vendor.sql("UPDATE storybus_outgoing SET content_type = 'text/csv' WHERE message_key = 'Ab'")
@@ -19,7 +19,7 @@ def test_each_row_gets_its_result_and_follows_the_operator(vendor):
     until(lambda: vendor.counts() == {"delivered": 3, "refused": 1, "parked": 1})
     assert vendor.partner.bodies["Ab"] == (bytes(range(256)), "text/csv")
     assert vendor.row(odd, RESULT) == ("delivered", None, 200, None)
-    assert vendor.row("refused", RESULT)[:3] == ("refused", 0, 422)
+    assert vendor.row("refused", RESULT)[:3] == ("refused", 0, 402)
     assert vendor.row("doubtful", RESULT)[:3] == ("parked", 1, 500)
     vendor.operate("confirm", "doubtful", "--target=forgetful", "--yes")
     vendor.reaches("delivered", "doubtful")

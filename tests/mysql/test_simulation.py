@@ -178,7 +178,7 @@ def test_each_committed_row_arrives_once_and_in_order(vendor, seed):
     faults = dice.sample(FAULTS, dice.randint(2, 3)) if seed % 3 else []
     flags = [f"--concurrency={dice.choice([2, 8, 64])}"]
     vendor.write_partners("3s")
-    vendor.partner.respond = lambda key: 422 if key.endswith(".r") else 200
+    vendor.partner.respond = lambda key: 402 if key.endswith(".r") else 200
     vendor.sql("CREATE TABLE stories (id INT PRIMARY KEY, number INT)")
     vendor.sql(f"INSERT INTO stories VALUES {','.join(f'({it}, 0)' for it in range(STORIES))}")
     ending, happened, causes = threading.Event(), set(), set()

@@ -139,8 +139,6 @@ pub async fn run(options: Options, stop: &Stop) -> Result<UnsentRows, RelayError
     let health = Arc::new(Health::new(clock));
     let metrics = Arc::new(Metrics::new(&setup.targets, tls, &health.table));
     health.targets.serve(&setup.targets);
-    let monitoring = listener
-        .map(|socket| Monitoring::new(outbox.clone(), metrics.clone(), health.clone(), clock).serve(socket));
     let mut observer = RelayObserver::new(attempts.clone(), metrics.clone(), health.clone(), clock);
     let mut table = table.map(|table| {
         let context = TableContext {
@@ -150,6 +148,8 @@ pub async fn run(options: Options, stop: &Stop) -> Result<UnsentRows, RelayError
         };
         TableTask::start(table, context, health.table.clone())
     });
+    let monitoring = listener
+        .map(|socket| Monitoring::new(outbox.clone(), metrics.clone(), health.clone(), clock).serve(socket));
     // Before the spools, whose files would look like unfinished messages from before.
     if let Some(table) = &mut table {
         observer.table = Some(table.ended.clone());
