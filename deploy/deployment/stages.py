@@ -160,7 +160,7 @@ class VendorStage:
     def remove(self) -> str:
         """Returns what to tell the operator."""
         if not self.deployed_parameters():
-            return f"nothing was changed: {self.describe_absence()}"
+            raise DeployError(f"nothing was changed: {self.describe_absence()}")
         self.stack.delete()
         return f"removed the stage {self.name}. Its vendor must now use {usual_url(self.bus)}"
 

@@ -185,6 +185,7 @@ def refusals(stack: Stack) -> None:
         ("would capture", "v1", "--rate", "1", "--burst", "1"),
         ("Check the name", "grafics", "--close"),
         ("give --rate and --burst", "grafics", "--rate", "1"),
+        ("nothing was changed", "grafics", "--remove"),
         ("has not made it", "by-hand", "--remove"),
     ]:
         said = deploy_stage(stack, *words, code=1)

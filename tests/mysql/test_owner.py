@@ -1,8 +1,11 @@
 """Which outbox has the table."""
 
 import contextlib
+import shutil
 
+import pytest
 from vendor import Vendor, until
+from wire import Wire
 
 
 def hold_back(vendor, *keys):
@@ -70,3 +73,26 @@ def test_a_row_with_other_bytes_is_not_taken_for_the_message_of_its_key(vendor):
     assert vendor.relay("--until-empty").ends() == 3
     result = vendor.row("invoice", "state, last_rule, may_have_arrived")
     assert result == ("not_enqueued", "outbox.key_reused", 1)
+
+
+@pytest.mark.parametrize("is_noticed", [True, False])
+def test_a_row_that_was_sent_while_it_was_taken_is_in_doubt_after_a_restore(vendor, is_noticed):
+    outbox, backup = vendor.folder / vendor.outbox, vendor.folder / "backup"
+    assert vendor.relay("--until-empty").ends() == 0
+    shutil.copy(outbox, backup)
+    with contextlib.closing(Wire(vendor)) as wire:
+        wire.intercept = lambda query, _: "state IN ('taking'" in query
+        relay = vendor.relay(url=wire.url).becomes("active")
+        vendor.insert("paid")
+        until(lambda: vendor.partner.booked)
+        relay.kill()
+    assert vendor.row("paid") == ("taking",)
+    for file in vendor.folder.glob(f"{vendor.outbox}-*"):
+        file.unlink()
+    if is_noticed:
+        backup.replace(outbox)
+    else:
+        shutil.copy(backup, outbox)
+        vendor.operate("restored", "--yes")
+    assert vendor.relay("--until-empty").ends() == 4
+    assert vendor.row("paid") == ("parked",) and vendor.partner.booked == ["paid"]

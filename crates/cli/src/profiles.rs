@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, anyhow, bail};
 use serde::{Deserialize, Serialize};
+use storybus_host::toml_error;
 
 use crate::text_file::{self, Text, TextError};
 
@@ -104,18 +105,13 @@ fn usual_file(config_home: Option<OsString>, home: Option<&Path>) -> Option<Path
 
 fn parse(file: &Path, text: &str, home: Option<&Path>) -> Result<BTreeMap<String, Profile>> {
     let parsed: File = toml::from_str(text).map_err(|e| {
-        // Never the line itself: it may contain a secret.
-        let line = e
-            .span()
-            .and_then(|s| text.get(..s.start))
-            .map_or(1, |before| before.matches('\n').count() + 1);
-        let what = e.message();
+        let what = toml_error::explain(text, e.span(), e.message());
         let hint = if what.contains("unknown field `client_secret`") {
             ". A secret is never in this file: put it into one of its own, mode 600, and name that as client_secret_file"
         } else {
             ""
         };
-        anyhow!("{} line {line}: {what}{hint}", file.display())
+        anyhow!("{} {what}{hint}", file.display())
     })?;
     let folder = file.parent().unwrap_or_else(|| Path::new("."));
     let placed = |path: Option<PathBuf>| {

@@ -8,6 +8,7 @@ use serde::de::{DeserializeOwned, DeserializeSeed, Error as _, IntoDeserializer 
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
 use storybus_core::ops::admin::members_of;
+use storybus_host::toml_error;
 use storybus_protocol::admin::{
     ClientSecret, ConsumerMembers, OperatorMembers, ProducerMembers, TenantMembers,
 };
@@ -200,9 +201,8 @@ pub(super) fn parse(text: &str) -> Result<File, String> {
         return Err(too_many());
     }
     if text.trim_start().starts_with('{') {
-        return serde_json::from_str(text).map_err(|error| error.to_string());
+        return serde_json::from_str(text).map_err(|error| toml_error::wrong_type(&error.to_string()));
     }
-    // The parser's own text shows the line, which may have a secret.
     toml::from_str(text).map_err(|error| {
         let start = error.span().map_or(0, |span| span.start);
         let line = text.bytes().take(start).filter(|byte| *byte == b'\n').count() + 1;
@@ -217,7 +217,7 @@ pub(super) fn parse(text: &str) -> Result<File, String> {
             true => "; write double brackets, such as [[workspaces]], and that before its clients",
             false => "",
         };
-        format!("line {line}: {}{hint}", error.message())
+        toml_error::explain(text, error.span(), error.message()) + hint
     })
 }
 

@@ -3,7 +3,7 @@
 //! - [`listener`]: serves any axum router over HTTP/1.1, with limits on each connection.
 //! - [`logging`]: a log that never blocks the program.
 //! - [`signals`], [`systemd`], [`process`]: stopping, readiness, resource limits and process metrics.
-//! - [`private_file`], [`text_file`]: files with secrets, and text as people save it.
+//! - [`private_file`], [`text_file`], [`toml_error`]: files with secrets, and text as people save and type it.
 //! - [`credentials`]: the file that hands over clients' secrets.
 
 pub mod credentials;
@@ -15,3 +15,4 @@ pub mod process;
 pub mod signals;
 pub mod systemd;
 pub mod text_file;
+pub mod toml_error;

@@ -14,6 +14,7 @@ use storybus_definitions::{
     self as definitions, Action, Change, Definitions, FIXED_ROUTE, Failed, Format, Kind,
 };
 use storybus_protocol::rule;
+use storybus_verify::ScratchWorkspace;
 
 use super::api::{Api, unless};
 use super::flags::{Common, Paging};
@@ -82,6 +83,9 @@ pub(super) fn export(args: &ExportArgs) -> Result<(), Failure> {
     if api.narrowed {
         let id = api.workspace_id()?;
         all.retain(|one| one.tenant.as_ref().unwrap_or(&one.id) == id);
+    } else {
+        let scratch = Vec::from_iter(all.iter().filter(|one| is_scratch(one)).map(|one| one.id.clone()));
+        all.retain(|one| !scratch.contains(one.tenant.as_ref().unwrap_or(&one.id)));
     }
     let format = if args.common.json {
         Format::Json
@@ -91,6 +95,12 @@ pub(super) fn export(args: &ExportArgs) -> Result<(), Failure> {
     let export = definitions::export(&all, format, args.ids)?;
     warn(&export.warnings);
     output::text(&export.text)
+}
+
+/// Whether it is the workspace of a running `verify` or `deploy-check`.
+fn is_scratch(one: &definitions::Existing) -> bool {
+    let name = one.settings.get("name").and_then(|name| name.as_str());
+    one.kind == definitions::Kind::Workspace && name.is_some_and(ScratchWorkspace::is_scratch_name)
 }
 
 fn warn(warnings: &[String]) {

@@ -37,7 +37,8 @@ line ends, and others side by side. Each story keeps the order of the files and 
 supersede it. --dry-run finds invalid messages first; it checks each one alone.
 
 Timeouts, network errors, 408, 429, 5xx and 409 commit.contention are retried with the same bytes until --patience is over;
-the bus recognizes a message that it has accepted before. If a message gets no final answer, nothing more is sent.
+the bus recognizes a message that it has accepted before. If a message gets no final answer, nothing more of its
+story is sent, and the command ends once the other stories that are under way have their answers.
 
 Exit codes: 0 all accepted, or duplicates; 3 some refused; 4 no final answer; 2 a file, a flag or the credentials cannot be used.
 

@@ -29,6 +29,14 @@ impl<'t> Lines<'t> {
         self.ends.partition_point(|end| *end < offset)
     }
 
+    /// The column of this byte, in characters from 1.
+    pub(super) fn column_of(&self, offset: usize) -> usize {
+        let before = &self.text[..self
+            .text
+            .floor_char_boundary(offset.min(self.text.trim_end().len()))];
+        before.chars().rev().take_while(|it| *it != '\n').count() + 1
+    }
+
     /// How many lines come before the value of a JSON Pointer, or before the nearest parent that exists.
     pub(super) fn before_value(&mut self, pointer: &str) -> usize {
         let mut value = self.text.trim_start();

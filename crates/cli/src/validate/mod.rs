@@ -121,12 +121,17 @@ impl Report {
     fn new(file: &Path, message: &Message, validation: Validation) -> Self {
         let mut lines = Lines::of(&message.text);
         let mut locate = |violations: Vec<Violation>| -> Vec<Finding> {
-            let finding = |violation: Violation| {
+            let finding = |mut violation: Violation| {
                 let before = match (&violation.path, validation.offset) {
                     (None, Some(offset)) => lines.before_offset(offset),
                     (path, _) => lines.before_value(path.as_deref().unwrap_or_default()),
                 };
                 let line = message.line + before;
+                if let (None, Some(offset)) = (&violation.path, validation.offset) {
+                    // The bus counts bytes, which an editor does not show.
+                    let place = format!("at line {line}, column {}", lines.column_of(offset));
+                    violation.message = violation.message.replace(&format!("at byte {offset}"), &place);
+                }
                 Finding { line, violation }
             };
             violations.into_iter().map(finding).collect()

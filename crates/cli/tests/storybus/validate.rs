@@ -117,8 +117,11 @@ fn a_violation_has_the_line_of_its_value_however_the_file_was_saved() {
     ] {
         std::fs::write(home.path("m.json"), text).unwrap();
         let (_, out, _) = validate(&home, &["m.json"]);
-        assert!(out.starts_with(start), "{out}");
+        assert!(out.starts_with(start) && !out.contains("at byte"), "{out}");
     }
+    std::fs::write(home.path("m.json"), "{\n\"Köln\" 1}").unwrap();
+    let (_, out, _) = validate(&home, &["m.json"]);
+    assert!(out.contains("expected a colon at line 2, column 8"), "{out}");
 }
 
 #[test]

@@ -10,6 +10,7 @@ use serde::Deserialize;
 use serde::de::{IgnoredAny, IntoDeserializer as _};
 use storybus_edi::{ConnectionConfig, Partner, PartnerConfig};
 use storybus_host::signals::Reload;
+use storybus_host::toml_error;
 use storybus_sender::message::Target;
 use storybus_sender::ports::SystemClock;
 use storybus_sender::transport::connection::NO_MEMORY;
@@ -269,12 +270,8 @@ impl Partners {
     }
 }
 
-/// The parser's whole report quotes the line, which may hold a secret.
 fn located(text: &str, error: &toml::de::Error) -> anyhow::Error {
-    match error.span().and_then(|span| text.get(..span.start)) {
-        Some(before) => anyhow!("line {}: {}", before.matches('\n').count() + 1, error.message()),
-        None => anyhow!("{}", error.message()),
-    }
+    anyhow!(toml_error::explain(text, error.span(), error.message()))
 }
 
 #[cfg(test)]

@@ -25,9 +25,51 @@ fn a_scratch_workspace_is_never_the_only_one_next_to_a_real_one() {
         done(&home, &["workspaces", "create", scratch]);
         assert!(done(&home, &["consumers", "list"]).contains("demo consumer"));
         assert!(!done(&home, &["consumers", "list", "-w", scratch]).contains("demo consumer"));
+        done(&home, &["consumers", "create", "probe", "-w", scratch]);
+        let export = done(&home, &["export"]);
+        assert!(export.contains("demo consumer") && !export.contains(scratch) && !export.contains("probe"));
+        assert!(done(&home, &["export", "-w", scratch]).contains("probe"));
     }
     done(&home, &["workspaces", "create", "storybus verify results"]);
     fails(&home, &["consumers", "list"], 2, &["which workspace?"]);
+    assert!(done(&home, &["export"]).contains("storybus verify results"));
+}
+
+#[test]
+fn a_pasted_or_quoted_setting_is_named_in_plain_words() {
+    let (home, _bus) = with_bus(&["--demo"]);
+    for (setting, words) in [
+        (
+            "KEY\u{a0}= 5",
+            "line 3: column COLUMN has a no-break space (U+00A0)",
+        ),
+        ("KEY=“5”", "has a typographic quote"),
+        (
+            "KEY = \"5\"",
+            "line 3: this setting is a whole number: write it without quotes",
+        ),
+        // In quotes and comments, these characters are no fault.
+        ("KEY = \"\\\"\u{a0}\" # “5”", "write it without quotes"),
+    ] {
+        for (start, key, command) in [
+            (
+                "[[workspaces]]\nname = 'a'",
+                "snapshot_days",
+                ["apply", "it.toml"].as_slice(),
+            ),
+            (
+                "[partners.a]\nurl = 'http://127.0.0.1:1/'",
+                "concurrency",
+                &["partners", "check", "it.toml"],
+            ),
+        ] {
+            let text = format!("{start}\n{}\n", setting.replace("KEY", key));
+            std::fs::write(home.path("it.toml"), text).unwrap();
+            let (code, out, err) = run(&home, command);
+            let words = words.replace("COLUMN", &(key.len() + 1).to_string());
+            assert!(code != 0 && (out + &err).contains(&words), "{words}: {err}");
+        }
+    }
 }
 
 #[test]
