@@ -83,10 +83,17 @@ def test_a_password_comes_from_three_places_and_reaches_no_log(vendor):
     assert in_address.ends() == 0 and "can see the password" in in_address.log()
     assert vendor.relay("--until-empty", url=url, MYSQL_PWD="hunter2@/").ends() == 0
 
-    (file := vendor.folder / "password").write_text("hunter2 of last year\n")
-    relay = vendor.relay("--table-password-file=password", "--log=debug", url=url)
-    until(lambda: "check the user and its password" in relay.reasons().get("table", ""))
-    file.write_bytes(b"\xef\xbb\xbfhunter2@/\r\n")
+    assert "--table-password-file" in refusal(vendor, url=url)
+
+    (file := vendor.folder / "password").write_bytes(b"\xef\xbb\xbfhunter2@/\r\n")
+    relay = vendor.relay("--table-password-file=password", "--log=debug", url=url).becomes("active")
+    vendor.sql(f"ALTER USER {user} IDENTIFIED BY 'hunter2 of next year'")
+    for (session,) in vendor.sql(
+        f"SELECT id FROM information_schema.processlist WHERE user = '{user}'"
+    ):
+        vendor.sql(f"KILL {session}")
+    until(lambda: "Access denied" in relay.reasons().get("table", ""))
+    file.write_text("hunter2 of next year\n")
     vendor.insert("first")
     vendor.reaches("delivered", "first")
     assert user in relay.log() and all("hunter2" not in it.log() for it in vendor.relays)

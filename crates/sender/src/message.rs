@@ -17,7 +17,7 @@ pub const MAX_BODY: usize = 16 * 1024 * 1024;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Invalid {
     /// Empty, too long, or with characters that are not printable ASCII.
-    #[error("a {what} is 1 to {most} printable ASCII characters without spaces")]
+    #[error("the {what} must be 1 to {most} printable ASCII characters without spaces")]
     Text {
         /// Which part.
         what: &'static str,

@@ -148,7 +148,7 @@ Table: --from-table moves the rows of storybus_outgoing, in MySQL or MariaDB, in
 writes each result back. The relay sends nothing before it has made sure that no other outbox has that table.
 
 Exit codes:
-  0  stopped by a signal; with --until-empty, nothing is pending or parked
+  0  stopped by a signal; with --until-empty, nothing for its targets is pending or parked
   3  with --until-empty: a message was refused in this run, or a row was not enqueued
   4  with --until-empty: messages are still pending or parked, or row-level security may hide some
   2  could not start: flags, credentials, outbox, address, directory or table
@@ -329,24 +329,31 @@ async fn job_result(
         .is_some()
         && !args.accept_row_security;
     outbox.close().await;
-    if rows.waiting > 0 {
+    let has_rows = rows.waiting + rows.not_enqueued > 0;
+    if has_rows {
         tracing::warn!(
-            rows = rows.waiting,
-            "rows of storybus_outgoing wait for the next run"
+            waiting = rows.waiting,
+            not_enqueued = rows.not_enqueued,
+            "not every row of storybus_outgoing is in the outbox: see its columns state and last_detail"
         );
     }
-    let refused = refused.saturating_sub(refused_before) + rows.not_enqueued;
-    let pending = pending + rows.waiting;
-    if refused + pending + parked == 0 {
-        return Ok(if may_hide { exit::GAVE_UP } else { exit::DONE });
+    let refused = refused.saturating_sub(refused_before);
+    let has_messages = refused + pending + parked > 0;
+    if has_messages {
+        tracing::warn!(
+            refused,
+            pending,
+            parked,
+            "not everything is delivered: see `storybus outbox list`"
+        );
     }
-    tracing::warn!(
-        refused,
-        pending,
-        parked,
-        "not everything is delivered: see `storybus outbox list`"
-    );
-    Ok(if refused > 0 { exit::REFUSED } else { exit::GAVE_UP })
+    Ok(if refused + rows.not_enqueued > 0 {
+        exit::REFUSED
+    } else if has_messages || has_rows || may_hide {
+        exit::GAVE_UP
+    } else {
+        exit::DONE
+    })
 }
 
 /// What stays when the partners are read again.

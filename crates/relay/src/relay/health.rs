@@ -165,7 +165,12 @@ impl Health {
     fn reasons_at(&self, now: Duration) -> Vec<Reason> {
         let state = self.state();
         let seconds = |since: Duration| now.saturating_sub(since).as_secs();
-        let mut reasons = Vec::from_iter(self.table.reason(now));
+        let mut reasons = Vec::from_iter(self.table.fault(now).map(|(reason, detail, since)| Reason {
+            reason,
+            target: None,
+            detail,
+            seconds: seconds(since),
+        }));
         if let Some((detail, since)) = &state.trouble {
             reasons.push(Reason {
                 reason: "outbox",

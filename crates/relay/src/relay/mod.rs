@@ -169,13 +169,15 @@ pub async fn run(options: Options, stop: &Stop) -> Result<UnsentRows, RelayError
     let endpoint =
         receipts_listener.map(|socket| receipts::serve(socket, receipts.subscribe(), metrics.clone()));
     let observer = Arc::new(observer);
-    tracing::info!(
-        version = env!("CARGO_PKG_VERSION"),
-        outbox = outbox.address(),
-        targets = setup.targets.join(","),
-        owner = setup.relay.owner(),
-        "relaying"
-    );
+    if !stop.is_requested() {
+        tracing::info!(
+            version = env!("CARGO_PKG_VERSION"),
+            outbox = outbox.address(),
+            targets = setup.targets.join(","),
+            owner = setup.relay.owner(),
+            "relaying"
+        );
+    }
     // The first check comes before the relay, which may end at once over an outbox that looks empty.
     if !accepts_row_security {
         hidden_rows::check(&outbox, &health).await;

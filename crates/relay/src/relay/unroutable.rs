@@ -23,8 +23,8 @@ pub(super) async fn watch(outbox: Outbox, targets: Vec<String>, clock: SystemClo
                         pending = count.count,
                         "messages wait for a target that this relay does not serve: another relay may, with --partners. If you have \
                          renamed the partner, give it its old name again: keys and numbers belong to the name. If the target is mistyped, \
-                         use `storybus outbox drop` and enqueue for the right one, but only for messages without an attempt, \
-                         since any other may have arrived"
+                         use `storybus outbox drop` and enqueue for the right one, but only if `storybus outbox show` says \
+                         that the message has not arrived"
                     );
                 }
             }

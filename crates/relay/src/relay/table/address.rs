@@ -134,7 +134,10 @@ impl fmt::Display for TableAddress {
         let options = &self.options;
         let (user, host, port) = (options.get_username(), options.get_host(), options.get_port());
         let database = options.get_database().unwrap_or_default();
-        write!(f, "mysql://{user}@{host}:{port}/{database}")
+        write!(f, "mysql://{user}@{host}:{port}/{database}")?;
+        options
+            .get_socket()
+            .map_or(Ok(()), |path| write!(f, "?socket={}", path.display()))
     }
 }
 

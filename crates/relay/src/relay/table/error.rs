@@ -27,6 +27,7 @@ impl TableError {
 }
 
 const CREATE_TABLES: &str = "create the tables with the SQL of `storybus outbox schema --mysql`";
+const NEEDS_TLS: &str = "an account with caching_sha2_password, which is MySQL's default, needs TLS. Turn that on in the server, and leave ssl-mode=disabled out";
 const UNVERIFIED: &str = "If you trust the network, ssl-mode=required encrypts without verifying the server";
 
 /// sqlx passes the errors of TLS on inside others, so they are recognised by their text.
@@ -46,9 +47,6 @@ fn advice_for_connection(text: &str) -> String {
         "a server on another machine needs TLS: give it a certificate, or add ssl-mode=disabled to the address if \
          you trust the network"
             .to_owned()
-    } else if has("RSA") {
-        "this account sends its password only over TLS: turn that on in the server, and leave ssl-mode=disabled out"
-            .to_owned()
     } else {
         "check that the server runs at that address".to_owned()
     }
@@ -59,6 +57,9 @@ impl From<sqlx::Error> for TableError {
         let said = error.as_database_error();
         let Some(said) = said.and_then(|it| it.try_downcast_ref::<MySqlDatabaseError>()) else {
             let text = error.to_string();
+            if text.contains("RSA auth") {
+                return Self::Setup(format!("the password cannot be sent: {NEEDS_TLS}"));
+            }
             // sqlx quotes a damaged PEM file, which may have a private key.
             let text = text.split("-----BEGIN").next().unwrap_or_default();
             return Self::Unavailable(format!("{text}; {}", advice_for_connection(text)));
@@ -76,7 +77,10 @@ impl From<sqlx::Error> for TableError {
                 "the server does not know SKIP LOCKED: use MySQL 8.0.16, MariaDB 10.6 or later".to_owned(),
             ),
             1665 => Self::Setup("the server has binlog_format=STATEMENT: set it to ROW or MIXED".to_owned()),
-            1045 | 1698 => Self::Unavailable(with("check the user and its password")),
+            1045 | 1698 => Self::Setup(with(&format!(
+                "check the user, the password (--table-password-file), and that the account has the host in this \
+                 message. Also, {NEEDS_TLS}"
+            ))),
             1205 => Self::Unavailable(with(
                 "another session has locked the table, as mysqldump does without --single-transaction",
             )),

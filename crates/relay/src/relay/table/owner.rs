@@ -52,6 +52,11 @@ impl TableReader {
                             .to_owned(),
                     ));
                 }
+                if !is_free && waiting_since == Some(now) {
+                    tracing::warn!(
+                        "a relay with another outbox has the table; waiting to see whether it has gone"
+                    );
+                }
                 waiting_since.get_or_insert(now);
                 self.report.state(TableState::Waiting);
             } else {

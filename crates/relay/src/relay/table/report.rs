@@ -11,7 +11,6 @@ use serde::Serialize;
 use storybus_sender::ports::{Clock as _, SystemClock};
 
 use super::TableError;
-use crate::relay::health::Reason;
 
 /// How often the log repeats a fault that lasts.
 const LOG_AGAIN: Duration = Duration::from_secs(60);
@@ -148,29 +147,23 @@ impl TableReport {
         })
     }
 
-    /// Why the relay is not well, if the table is the cause.
-    pub(in crate::relay) fn reason(&self, now: Duration) -> Option<Reason> {
+    /// If the table keeps the relay from being well: the reason, a text for people, and since when.
+    pub(in crate::relay) fn fault(&self, now: Duration) -> Option<(&'static str, String, Duration)> {
         let condition = self.condition();
         let condition = condition.as_ref()?;
-        let (reason, detail, since) = match (condition.state, &condition.fault, condition.locked) {
-            (_, Some((fault, _)), _) => ("table", fault.clone(), condition.since),
+        match (condition.state, &condition.fault, condition.locked) {
+            (_, Some((fault, _)), _) => Some(("table", fault.clone(), condition.since)),
             (TableState::Waiting, ..) => {
                 let detail = "the relay makes sure that no other outbox has the table";
-                ("table", detail.to_owned(), condition.since)
+                Some(("table", detail.to_owned(), condition.since))
             }
             (TableState::Active, _, Some((id, since))) if now >= since + LOCKED_TOO_LONG => {
                 let detail = format!(
                     "another transaction has locked row {id} of storybus_outgoing: end that transaction"
                 );
-                ("table_row_locked", detail, since)
+                Some(("table_row_locked", detail, since))
             }
-            _ => return None,
-        };
-        Some(Reason {
-            reason,
-            target: None,
-            detail,
-            seconds: now.saturating_sub(since).as_secs(),
-        })
+            _ => None,
+        }
     }
 }
