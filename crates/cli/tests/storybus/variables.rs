@@ -106,6 +106,12 @@ fn a_line_end_changes_the_meaning_of_no_variable() {
             "unknown field `profiles`",
         ),
         (
+            "STORYBUS_FROM_TABLE",
+            "mysql://u@127.0.0.1/desk?ssl-mode=required",
+            "relay --no-bus --no-listen --partners missing.toml",
+            "missing.toml",
+        ),
+        (
             "STORYBUS_LOG",
             "warn",
             &format!("{serve} --tls-cert expired.pem --tls-key expired.key"),

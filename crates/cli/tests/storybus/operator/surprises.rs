@@ -10,7 +10,8 @@ use super::scripted::{Script, Turn};
 use super::{done, fails, run};
 use crate::bus::wait_for;
 use crate::client::snapshot;
-use crate::verbs::{command, with_bus};
+use crate::sender::bare;
+use crate::verbs::{command, told, with_bus};
 
 #[test]
 fn a_scratch_workspace_is_never_the_only_one_next_to_a_real_one() {
@@ -55,17 +56,17 @@ fn a_pasted_or_quoted_setting_is_named_in_plain_words() {
             (
                 "[[workspaces]]\nname = 'a'",
                 "snapshot_days",
-                ["apply", "it.toml"].as_slice(),
+                ["apply", "it.toml", "--credentials-file=kept.json"],
             ),
             (
                 "[partners.a]\nurl = 'http://127.0.0.1:1/'",
                 "concurrency",
-                &["partners", "check", "it.toml"],
+                ["partners", "check", "it.toml"],
             ),
         ] {
             let text = format!("{start}\n{}\n", setting.replace("KEY", key));
             std::fs::write(home.path("it.toml"), text).unwrap();
-            let (code, out, err) = run(&home, command);
+            let (code, out, err) = told(&bare(&home, &command).output().unwrap());
             let words = words.replace("COLUMN", &(key.len() + 1).to_string());
             assert!(code != 0 && (out + &err).contains(&words), "{words}: {err}");
         }
