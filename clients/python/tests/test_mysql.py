@@ -95,6 +95,8 @@ def test_enqueue_compares_with_a_row_that_its_snapshot_lacks(mysql):
         assert enqueue(first, message) and not enqueue(first, message)
         first.commit()
     assert not enqueue(same, message)
+    # On MySQL, its failed insert blocks the other one until then.
+    same.commit()
     with pytest.raises(KeyReused):
         enqueue(other, Message(message.body + b" "))
 

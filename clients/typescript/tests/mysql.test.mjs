@@ -87,6 +87,8 @@ test("enqueue compares with a row that its snapshot lacks", async (t) => {
   }
   await inbox.handle(pool, message, enqueue);
   assert.equal(await enqueue(db, message), false);
+  // On MySQL, its failed insert blocks the other one until then.
+  await db.commit();
   await assert.rejects(enqueue(other, new Message(`${message.body} `)), KeyReusedError);
 });
 
