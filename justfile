@@ -219,7 +219,7 @@ bench-spool FILES="10000":
 bench-distance FOLDER: (ci "program")
     bench/distance.py target/quick/storybus {{ FOLDER }}
 
-# A relay that takes so many rows from MariaDB or MySQL, and its idle cost; takes ten minutes and 5 GB
+# A relay that takes so many rows from MariaDB or MySQL, and its idle cost; takes a quarter of an hour and 5 GB
 bench-table ROWS="1000000":
     cargo build --profile dist -p storybus-cli --no-default-features
     bench/table.py target/dist/storybus {{ ROWS }}
