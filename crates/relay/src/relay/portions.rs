@@ -4,13 +4,13 @@ use std::ops::Range;
 
 /// The messages that are tried next. A refused one fails alone, and the others keep their order.
 #[derive(Debug)]
-pub(super) struct Portions {
+pub(super) struct BatchPortions {
     start: usize,
     end: usize,
     count: usize,
 }
 
-impl Portions {
+impl BatchPortions {
     pub(super) fn of(count: usize) -> Self {
         Self {
             start: 0,

@@ -16,7 +16,7 @@ use super::Spool;
 use super::answer::{Answer, Fault, is_about};
 use super::folder::{self, End};
 use crate::relay::KEY_REUSED;
-use crate::relay::portions::Portions;
+use crate::relay::portions::BatchPortions;
 use storybus_host::text_file;
 
 /// The rule of a file that is no message.
@@ -113,7 +113,7 @@ impl Spool {
 
     /// Enqueues them in their order, and a refused one fails alone. Returns those that the outbox knew already.
     async fn enqueue(&self, names: &[OsString], messages: &mut [Message]) -> Result<BTreeSet<Known>> {
-        let (mut portions, mut tries) = (Portions::of(messages.len()), 0);
+        let (mut portions, mut tries) = (BatchPortions::of(messages.len()), 0);
         let mut known = BTreeSet::new();
         while let Some(portion) = portions.current() {
             let start = portion.start;

@@ -11,10 +11,10 @@ use storybus_sender::{Key, Target};
 
 use super::results::RowResult;
 use super::row::{COLUMNS, TableRow};
-use super::server::{BY_ID, BY_STATE, IS_READ_ONLY, Server, column, in_time, list};
+use super::server::{BY_ID, BY_STATE, IS_READ_ONLY, TableConnection, column, in_time, list};
 use super::{BATCH, TableError, TableReader};
 use crate::relay::KEY_REUSED;
-use crate::relay::portions::Portions;
+use crate::relay::portions::BatchPortions;
 
 /// The rule of a row that no outbox takes.
 const INVALID_ROW: &str = "table.invalid_row";
@@ -22,12 +22,12 @@ const INVALID_ROW: &str = "table.invalid_row";
 const BYTES: usize = 8 * 1024 * 1024;
 
 /// A row to enqueue, and since when its message may have arrived.
-pub(super) struct Intake {
+pub(super) struct RowToEnqueue {
     pub(super) row: TableRow,
     pub(super) unsure_since: Option<i64>,
 }
 
-impl Intake {
+impl RowToEnqueue {
     fn failed(&self, rule: &str, detail: &str, now: i64) -> (TableRow, RowResult) {
         let result = RowResult::not_enqueued(rule, detail, self.unsure_since.is_some(), now);
         (self.row.clone(), result)
@@ -37,7 +37,7 @@ impl Intake {
 /// The messages for one transaction of the outbox, and what came of all so far.
 #[derive(Default)]
 struct Batch<'a> {
-    intakes: Vec<&'a Intake>,
+    intakes: Vec<&'a RowToEnqueue>,
     messages: Vec<Message>,
     bytes: usize,
     results: Vec<(TableRow, RowResult)>,
@@ -47,7 +47,7 @@ struct Batch<'a> {
 
 impl TableReader {
     /// Takes the next new rows. Returns whether more may wait.
-    pub(super) async fn take(&mut self, server: &mut Server) -> Result<bool, TableError> {
+    pub(super) async fn take(&mut self, server: &mut TableConnection) -> Result<bool, TableError> {
         let rows = self.next_rows(server).await?;
         if rows.is_empty() {
             return Ok(false);
@@ -70,7 +70,7 @@ impl TableReader {
                 continue;
             }
             "taking".clone_into(&mut row.state);
-            intakes.push(Intake {
+            intakes.push(RowToEnqueue {
                 row,
                 unsure_since: None,
             });
@@ -88,7 +88,7 @@ impl TableReader {
     }
 
     /// The new rows with the lowest ids. A transaction may commit long after its insert, so this has no cursor.
-    async fn next_rows(&mut self, server: &mut Server) -> Result<Vec<TableRow>, TableError> {
+    async fn next_rows(&mut self, server: &mut TableConnection) -> Result<Vec<TableRow>, TableError> {
         self.locked.refresh(server, self.clock.elapsed()).await?;
         self.report.locked(self.locked.summary());
         let limit = if self.locked.is_full() { 0 } else { BATCH };
@@ -127,8 +127,8 @@ impl TableReader {
     /// Enqueues these rows in the order of their ids, and writes what came of that.
     pub(super) async fn enqueue(
         &mut self,
-        server: &mut Server,
-        intakes: &[Intake],
+        server: &mut TableConnection,
+        intakes: &[RowToEnqueue],
     ) -> Result<(), TableError> {
         if intakes.is_empty() {
             return Ok(());
@@ -178,7 +178,7 @@ impl TableReader {
 }
 
 impl<'a> Batch<'a> {
-    fn add(&mut self, intake: &'a Intake, message: Message) {
+    fn add(&mut self, intake: &'a RowToEnqueue, message: Message) {
         self.bytes += message.body.len();
         self.intakes.push(intake);
         self.messages.push(message);
@@ -197,7 +197,7 @@ impl<'a> Batch<'a> {
         );
         self.bytes = 0;
         let doubts = Vec::from_iter(intakes.iter().map(|it| it.unsure_since));
-        let mut portions = Portions::of(messages.len());
+        let mut portions = BatchPortions::of(messages.len());
         while let Some(portion) = portions.current() {
             match outbox
                 .enqueue_in_doubt(&messages[portion.clone()], &doubts[portion.clone()])

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::TableError;
 use super::row::{TableRow, text};
-use super::server::{BY_ID, Binary, Server, list};
+use super::server::{BY_ID, HexLiteral, TableConnection, list};
 
 /// Each poll names the new ones, so there is a limit. Above it, no row is taken.
 const MOST: usize = 400;
@@ -54,8 +54,8 @@ impl LockedRows {
         let conditions = self.new_rows().map(|row| match &row.group {
             Some(group) => format!(
                 " AND NOT (target = {} AND order_group <=> {})",
-                Binary(&row.target),
-                Binary(group)
+                HexLiteral(&row.target),
+                HexLiteral(group)
             ),
             None => format!(" AND id <> {}", row.id),
         });
@@ -63,7 +63,11 @@ impl LockedRows {
     }
 
     /// Forgets the rows that are free or gone, and logs those that stay locked.
-    pub(super) async fn refresh(&mut self, server: &mut Server, now: Duration) -> Result<(), TableError> {
+    pub(super) async fn refresh(
+        &mut self,
+        server: &mut TableConnection,
+        now: Duration,
+    ) -> Result<(), TableError> {
         if self.0.is_empty() {
             return Ok(());
         }

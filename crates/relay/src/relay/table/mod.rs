@@ -43,7 +43,7 @@ pub use self::error::TableError;
 use self::locked::LockedRows;
 pub(super) use self::report::TableReport;
 use self::report::TableState;
-use self::server::{BY_STATE, Server};
+use self::server::{BY_STATE, TableConnection};
 use self::sweep::{SweepKind, SweepProgress};
 
 /// The SQL that creates the table.
@@ -213,7 +213,7 @@ impl TableReader {
     async fn use_one_connection(&mut self) -> Result<UnsentRows, TableError> {
         // A restored table has other rows under the same ids.
         self.locked = LockedRows::default();
-        let mut server = Server::connect(&self.options.address).await?;
+        let mut server = TableConnection::connect(&self.options.address).await?;
         if self.acquire(&mut server).await? {
             self.recover(&mut server).await?;
             self.work(&mut server).await?;
@@ -229,7 +229,7 @@ impl TableReader {
     }
 
     /// Runs until the relay has stopped sending.
-    async fn work(&mut self, server: &mut Server) -> Result<(), TableError> {
+    async fn work(&mut self, server: &mut TableConnection) -> Result<(), TableError> {
         while !self.is_ending() {
             let has_results = self.write_ended(server).await?;
             let has_rows = !self.context.stop.is_requested() && self.take(server).await?;

@@ -9,7 +9,7 @@ use storybus_sender::outbox::{OutboxIdentity, State};
 use storybus_sender::ports::Clock as _;
 
 use super::report::TableState;
-use super::server::{Binary, IS_READ_ONLY, SESSION_TIMEOUT, Server, column};
+use super::server::{HexLiteral, IS_READ_ONLY, SESSION_TIMEOUT, TableConnection, column};
 use super::{TableError, TableReader};
 
 const LOOK: Duration = Duration::from_secs(1);
@@ -20,13 +20,13 @@ const FREE_LOOKS: u32 = 4;
 
 /// The name of a lock for this database. A server's locks are shared by all its databases.
 fn lock_name(outbox: &str) -> String {
-    let outbox = Binary(outbox.as_bytes());
+    let outbox = HexLiteral(outbox.as_bytes());
     format!("CONCAT('storybus:', LEFT(SHA2(CONCAT(HEX(DATABASE()), '/', HEX({outbox})), 256), 48))")
 }
 
 impl TableReader {
     /// Waits until this relay alone may take rows. Returns false if it ends before that.
-    pub(super) async fn acquire(&mut self, server: &mut Server) -> Result<bool, TableError> {
+    pub(super) async fn acquire(&mut self, server: &mut TableConnection) -> Result<bool, TableError> {
         require_innodb(server).await?;
         let own_id = self.context.outbox.identity().await?.id;
         let (own_lock, table_lock) = (lock_name(&own_id), lock_name(""));
@@ -69,7 +69,7 @@ impl TableReader {
     }
 
     /// Notes that this outbox has the table's rows from now on.
-    pub(super) async fn become_owner(&mut self, server: &mut Server) -> Result<(), TableError> {
+    pub(super) async fn become_owner(&mut self, server: &mut TableConnection) -> Result<(), TableError> {
         let outbox = &self.context.outbox;
         let (own, former) = (outbox.identity().await?, owner(server).await?);
         if former.as_ref() == Some(&own) {
@@ -88,8 +88,11 @@ impl TableReader {
             }
             tracing::warn!("another outbox has had this table: its unfinished rows may have arrived");
         }
-        // What was being taken may have reached the former outbox, and may have been sent from there.
-        let (id, generation) = (Binary(own.id.as_bytes()), Binary(own.generation.as_bytes()));
+        // A row in `taking` may have reached the former outbox, and may have been sent from there.
+        let (id, generation) = (
+            HexLiteral(own.id.as_bytes()),
+            HexLiteral(own.generation.as_bytes()),
+        );
         let change = format!(
             "START TRANSACTION; UPDATE storybus_outgoing SET state = 'pending' WHERE state = 'taking';
             REPLACE INTO storybus_outgoing_owner (id, outbox, generation) VALUES (1, {id}, {generation}); COMMIT"
@@ -98,7 +101,7 @@ impl TableReader {
     }
 }
 
-async fn owner(server: &mut Server) -> Result<Option<OutboxIdentity>, TableError> {
+async fn owner(server: &mut TableConnection) -> Result<Option<OutboxIdentity>, TableError> {
     let select = "SELECT outbox, generation FROM storybus_outgoing_owner WHERE id = 1";
     let Some(row) = server.query(select.to_owned()).await?.pop() else {
         return Ok(None);
@@ -109,7 +112,7 @@ async fn owner(server: &mut Server) -> Result<Option<OutboxIdentity>, TableError
     }))
 }
 
-async fn require_innodb(server: &mut Server) -> Result<(), TableError> {
+async fn require_innodb(server: &mut TableConnection) -> Result<(), TableError> {
     let select = "SELECT table_name, engine FROM information_schema.tables WHERE table_schema = DATABASE()
         AND table_name IN ('storybus_outgoing', 'storybus_outgoing_owner') AND engine <> 'InnoDB'";
     let Some(row) = server.query(select.to_owned()).await?.pop() else {

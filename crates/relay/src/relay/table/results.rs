@@ -7,7 +7,7 @@ use storybus_sender::ports::Clock as _;
 use storybus_sender::{Key, Target};
 
 use super::row::{COLUMNS, TableRow, text};
-use super::server::{BY_ID, Binary, Server, list};
+use super::server::{BY_ID, HexLiteral, TableConnection, list};
 use super::{BATCH, TableError, TableReader};
 
 const NOT_ENQUEUED: &str = "not_enqueued";
@@ -68,7 +68,7 @@ impl RowResult {
             let short = value
                 .as_ref()
                 .map(|it| String::from_iter(it.chars().take(MAX_DETAIL_CHARS)));
-            list(short.map(|it| format!("_utf8mb4 {}", Binary(it.as_bytes()))))
+            list(short.map(|it| format!("_utf8mb4 {}", HexLiteral(it.as_bytes()))))
         };
         format!(
             "state = '{}', finished_at = {}, may_have_arrived = {}, last_status = {}, last_rule = {}, last_detail = {}",
@@ -84,19 +84,19 @@ impl RowResult {
 
 impl TableReader {
     /// Writes the results of the messages that this relay has ended. Returns whether more may wait.
-    pub(super) async fn write_ended(&mut self, server: &mut Server) -> Result<bool, TableError> {
+    pub(super) async fn write_ended(&mut self, server: &mut TableConnection) -> Result<bool, TableError> {
         let ended = Vec::from_iter(std::iter::from_fn(|| self.ended.try_recv().ok()).take(BATCH));
         if ended.is_empty() {
             return Ok(false);
         }
-        let mut keys: BTreeMap<&str, Vec<Binary<'_>>> = BTreeMap::new();
+        let mut keys: BTreeMap<&str, Vec<HexLiteral<'_>>> = BTreeMap::new();
         for (target, key) in &ended {
-            keys.entry(target).or_default().push(Binary(key.as_bytes()));
+            keys.entry(target).or_default().push(HexLiteral(key.as_bytes()));
         }
         let of_target = |(target, keys): (&str, _)| {
             format!(
                 "target = {} AND message_key IN ({})",
-                Binary(target.as_bytes()),
+                HexLiteral(target.as_bytes()),
                 list(keys)
             )
         };
@@ -149,7 +149,7 @@ impl TableReader {
     /// Writes results into their rows. A sweep finds those that another transaction has locked.
     pub(super) async fn write(
         &mut self,
-        server: &mut Server,
+        server: &mut TableConnection,
         results: &[(TableRow, RowResult)],
     ) -> Result<(), TableError> {
         if results.is_empty() {

@@ -23,9 +23,9 @@ pub(super) const IS_READ_ONLY: &str =
     "CONCAT(@@read_only) NOT IN ('0', 'OFF') OR CONCAT(@@innodb_read_only) NOT IN ('0', 'OFF')";
 
 /// Drop it after an error: that rolls back, and frees its locks.
-pub(super) struct Server(pub(super) MySqlConnection);
+pub(super) struct TableConnection(pub(super) MySqlConnection);
 
-impl Server {
+impl TableConnection {
     pub(super) async fn connect(address: &TableAddress) -> Result<Self, TableError> {
         let options = address.current_options().map_err(TableError::Unavailable)?;
         let mut server = Self(in_time(MySqlConnection::connect_with(&options)).await?);
@@ -105,9 +105,9 @@ pub(super) fn list(items: impl IntoIterator<Item = impl Display>) -> String {
 }
 
 /// Bytes as a literal.
-pub(super) struct Binary<'a>(pub(super) &'a [u8]);
+pub(super) struct HexLiteral<'a>(pub(super) &'a [u8]);
 
-impl Display for Binary<'_> {
+impl Display for HexLiteral<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("x'")?;
         self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))?;

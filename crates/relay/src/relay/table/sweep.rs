@@ -6,10 +6,10 @@ use std::time::Duration;
 use storybus_sender::outbox::{Entry, MEMORY};
 use storybus_sender::ports::Clock as _;
 
-use super::intake::Intake;
+use super::intake::RowToEnqueue;
 use super::results::RowResult;
 use super::row::{COLUMNS, TableRow};
-use super::server::{BY_STATE, Server, column, list};
+use super::server::{BY_STATE, TableConnection, column, list};
 use super::{BATCH, TableError, TableReader};
 use crate::relay::{REST_AFTER_SWEEP, RESTS_PER_SWEEP};
 
@@ -33,14 +33,18 @@ pub(super) enum SweepKind {
 
 impl TableReader {
     /// Brings every unfinished row into the outbox, in the order of their ids.
-    pub(super) async fn recover(&mut self, server: &mut Server) -> Result<(), TableError> {
+    pub(super) async fn recover(&mut self, server: &mut TableConnection) -> Result<(), TableError> {
         self.become_owner(server).await?;
         self.sweep_all(server, SweepKind::Recovery).await?;
         self.reserve_doubts().await?;
         Ok(self.note_latest().await?)
     }
 
-    pub(super) async fn sweep_all(&mut self, server: &mut Server, kind: SweepKind) -> Result<(), TableError> {
+    pub(super) async fn sweep_all(
+        &mut self,
+        server: &mut TableConnection,
+        kind: SweepKind,
+    ) -> Result<(), TableError> {
         let mut after_id = 0;
         while let Some(last_id) = self.sweep_page(server, after_id, kind).await? {
             after_id = last_id;
@@ -49,7 +53,7 @@ impl TableReader {
     }
 
     /// Goes on with the routine sweep, if one is due. Returns whether it has more to do at once.
-    pub(super) async fn continue_sweep(&mut self, server: &mut Server) -> Result<bool, TableError> {
+    pub(super) async fn continue_sweep(&mut self, server: &mut TableConnection) -> Result<bool, TableError> {
         let began = self.clock.elapsed();
         if began < self.sweep.next_at {
             return Ok(false);
@@ -73,7 +77,7 @@ impl TableReader {
     /// Returns the page's last id if another page may follow.
     async fn sweep_page(
         &mut self,
-        server: &mut Server,
+        server: &mut TableConnection,
         after_id: i64,
         kind: SweepKind,
     ) -> Result<Option<i64>, TableError> {
@@ -102,7 +106,7 @@ impl TableReader {
                 let was_enqueued = kind == SweepKind::Routine || row.state != "taking";
                 // A row that an operator has set to `pending` may have arrived at any time.
                 let unsure_since = was_enqueued.then(|| row.taken_at.unwrap_or(0));
-                intakes.push(Intake { row, unsure_since });
+                intakes.push(RowToEnqueue { row, unsure_since });
             }
         }
         self.enqueue(server, &intakes).await?;
@@ -111,7 +115,7 @@ impl TableReader {
     }
 
     /// Deletes a batch of delivered rows that are a week old. Returns whether there were any.
-    async fn delete_old(&mut self, server: &mut Server) -> Result<bool, TableError> {
+    async fn delete_old(&mut self, server: &mut TableConnection) -> Result<bool, TableError> {
         let before = storybus_edi::now(&self.clock).0 - i64::try_from(MEMORY.as_millis()).unwrap_or(i64::MAX);
         // Only the oldest ids are read. A condition on the age would read every delivered row when none is old.
         let select = format!(
