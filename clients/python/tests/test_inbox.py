@@ -298,8 +298,11 @@ def test_a_pool_loses_a_read_only_connection_and_keeps_a_healthy_one(name, postg
         return await result if inspect.isawaitable(result) else result
 
     def sessions():
-        others = "datname = current_database() AND application_name <> 'observer'"
-        query = f"SELECT max(backend_start) FROM pg_stat_activity WHERE {others}"
+        # The view also lists the server's own workers, such as autovacuum's.
+        query = (
+            "SELECT max(backend_start) FROM pg_stat_activity WHERE datname = current_database()"
+            " AND backend_type = 'client backend' AND pid <> pg_backend_pid()"
+        )
         return observer.execute(query).fetchone()
 
     async def work():
@@ -314,7 +317,7 @@ def test_a_pool_loses_a_read_only_connection_and_keeps_a_healthy_one(name, postg
             await done(own.handle(db, SECOND, lambda *_: 1 / 0))
         assert await done(own.handle(db, SECOND, print)) and sessions() == before
 
-    with psycopg.connect(postgres, autocommit=True, application_name="observer") as observer:
+    with psycopg.connect(postgres, autocommit=True) as observer:
         inbox.create_table(observer)
         set_read_only(postgres, "on")
         asyncio.run(work())
