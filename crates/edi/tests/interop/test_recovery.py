@@ -129,8 +129,11 @@ def test_a_document_and_then_its_record_are_synced_before_the_receipt(hub, peer)
     environment = hub.env() | {"LD_PRELOAD": str(library)}
     hub.env = lambda: environment
     receiver = hub.receiver()
-    before, message = len(receiver.log()), peer.build(invoice(1), "m1")
-    assert request(f"http://{hub.inbound}/", message.headers, message.content)[0] == 200
+    # The receiver's first writes, for its asynchronous MDNs, can follow its line in the log.
+    assert hub.post_message(peer.build(invoice(1), "m1")) == 200
+    next((hub.folder / "inbox").glob("acme.*")).unlink()
+    before = len(receiver.log())
+    assert hub.post_message(peer.build(invoice(2), "m2")) == 200
     receiver.kill()
     [file] = (hub.folder / "inbox").glob("acme.*")
     synced = re.findall(r"synced .*/inbox/(.*)", receiver.log()[before:])
