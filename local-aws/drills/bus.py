@@ -1,9 +1,11 @@
 """The bus of a stack, as its clients use it."""
 
+import itertools
 import json
 import time
 import urllib.error
 import uuid
+from collections.abc import Iterator
 from typing import Any
 
 from .checks import PATIENCE, check
@@ -51,6 +53,20 @@ def unique_name() -> str:
     return f"drill-{uuid.uuid4().hex[:8]}"
 
 
+def envelopes_of(system_id: str) -> Iterator[Json]:
+    """Numbered messages of one story, without an end."""
+    common = {
+        "som_version": "1.0.0",
+        "correlation_id": str(uuid.uuid4()),
+        "message_type": "asset.note",
+        "topic": "som.asset.note",
+        "timestamp": rfc3339(time.time()),
+        "originating_system": {"system_id": system_id, "system_type": "ncs"},
+    }
+    for n in itertools.count():
+        yield {**common, "message_id": str(uuid.uuid4()), "payload": {"n": n}}
+
+
 class Workspace:
     """A new workspace."""
 
@@ -72,17 +88,7 @@ class Workspace:
         """Publishes messages of one story, which have one order, or of a story each."""
         system_id = unique_name()
         producer = self.connect("producers", system_ids=[system_id])
-        common = {
-            "som_version": "1.0.0",
-            "correlation_id": str(uuid.uuid4()),
-            "message_type": "asset.note",
-            "topic": "som.asset.note",
-            "timestamp": rfc3339(time.time()),
-            "originating_system": {"system_id": system_id, "system_type": "ncs"},
-        }
-        envelopes = [
-            {**common, "message_id": str(uuid.uuid4()), "payload": {"n": n}} for n in range(count)
-        ]
+        envelopes = list(itertools.islice(envelopes_of(system_id), count))
         if not is_one_story:
             envelopes = [{**one, "correlation_id": str(uuid.uuid4())} for one in envelopes]
         rest = envelopes

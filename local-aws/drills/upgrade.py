@@ -13,6 +13,7 @@ from .bus import Workspace, rfc3339, unique_name
 from .checks import check, wait_for
 from .restore import indexes
 from .stack import Stack, local
+from .traffic import traffic
 
 # What the local stack needs to run on the emulator.
 LOCAL = ("Architecture", "Release", "EndpointUrl", "ArchiveSettleSeconds", "GrantsSeconds")
@@ -105,7 +106,9 @@ def upgrade(stack: Stack, source: Stack, old: pathlib.Path | None, new: pathlib.
     template, variables = new / "template.yaml", "\n      Variables:\n"
     template.write_text(template.read_text().replace(variables, f"{variables}        NEW: code\n"))
     if old:
-        upgrade_by_deploy_up(stack, new)
+        with traffic(stack) as meanwhile:
+            upgrade_by_deploy_up(stack, new)
+        print(f"{len(meanwhile)} messages passed during the upgrade, each once and in order")
     else:
         sam(stack, new, [*command_of(new, "upgrade", stack), "--tags"], TAGS)
 
