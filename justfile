@@ -143,7 +143,7 @@ libraries: (ci "program")
 test-java: (ci "program")
     clients/check-java target/quick/storybus
 
-# The last release's tests of the libraries for Python and TypeScript, on today's libraries and program
+# The last release's tests of the libraries for Python and TypeScript, on today's; each one that fails needs a step in the changelog
 libraries-released COMMIT=released: (ci "program")
     clients/check target/quick/storybus --tests-of {{ COMMIT }}
 

@@ -60,7 +60,7 @@ jobs:
       STORYBUS_SOM: target/som
     steps:
       - uses: actions/checkout@v5
-        # `libraries-released` and `local-aws-upgrade` take files of an earlier commit.
+        # `local-aws-upgrade` takes files of an earlier commit.
         with: {persist-credentials: false, fetch-depth: 0}
       - uses: ./.github/actions/prepare
       # On GitHub, the step `external` has no copy of the standard.

@@ -88,9 +88,8 @@ class Run:
             stack.close()
 
 
-def check(binary: Path, client: Command, where: Path, size: Size, *, has_batches: bool) -> str:
-    """Returns what has happened, in one line. The client of a release may have no verb `batch`."""
-    consumers = list(CONSUMERS) if has_batches else ["consume"]
+def check(binary: Path, client: Command, where: Path, size: Size) -> str:
+    """Returns what has happened, in one line."""
     where.mkdir()
     (where / "bus.toml").write_text(DEFINITIONS)
     (where / "confirmed").touch()
@@ -105,13 +104,13 @@ def check(binary: Path, client: Command, where: Path, size: Size, *, has_batches
         stack.callback(proxy.shutdown)
         processes = Run(binary, client, where, proxy)
         stack.callback(processes.stop)
-        for name in ("bus", *consumers, "produce"):
+        for name in ("bus", *CONSUMERS, "produce"):
             processes.restart(name)
-        kill_until_done(processes, db, consumers, len(messages), size.kills)
+        kill_until_done(processes, db, len(messages), size.kills)
 
         def is_empty() -> bool:
             return not any(
-                it["visible"] or it["in_flight"] for it in map(processes.queue, consumers)
+                it["visible"] or it["in_flight"] for it in map(processes.queue, CONSUMERS)
             )
 
         # A second effect of a message could still come.
@@ -124,7 +123,7 @@ def check(binary: Path, client: Command, where: Path, size: Size, *, has_batches
                 " different. Some are missing, doubled, changed or out of order"
             )
         calls = [body for (body,) in db.execute("SELECT body FROM calls ORDER BY rowid")]
-        if has_batches and (set(calls) != set(messages) or newest(calls) != newest(messages)):
+        if set(calls) != set(messages) or newest(calls) != newest(messages):
             raise Failed("with batches, a message is missing, or a story ends with an older one")
     faults = sum(proxy.faults.values()) - proxy.faults["none"]
     kills = processes.starts.total() - len(processes.starts)
@@ -137,15 +136,13 @@ def check(binary: Path, client: Command, where: Path, size: Size, *, has_batches
     )
 
 
-def kill_until_done(
-    processes: Run, db: sqlite3.Connection, consumers: list[str], total: int, kills: int
-) -> None:
+def kill_until_done(processes: Run, db: sqlite3.Connection, total: int, kills: int) -> None:
     """Kills by progress, not by time, so that a slow machine sees the same run."""
     last, since = (0, 0), time.monotonic()
     while True:
         processes.require_no_failure()
         confirmed = (processes.where / "confirmed").read_bytes().count(b"\n")
-        by_consumer = {name: count(db, CONSUMERS[name], "DISTINCT body") for name in consumers}
+        by_consumer = {name: count(db, CONSUMERS[name], "DISTINCT body") for name in CONSUMERS}
         handled = min(by_consumer.values())
         # The producer is ahead, so the bus is killed in the midst of publishes and of receives.
         progress = {"produce": confirmed, **by_consumer, "bus": (confirmed + handled) / 2}
