@@ -100,6 +100,33 @@ impl Applied {
     /// For each entry of a newer record, the same one in this record: that with its fixed id, or else with its name.
     #[must_use]
     pub fn predecessors(&self, newer: &Self) -> Vec<Option<&AppliedEntry>> {
+        Vec::from_iter(
+            self.places_of(newer)
+                .into_iter()
+                .map(|index| self.entries.get(index?)),
+        )
+    }
+
+    /// The record of a start that has applied the edits of a newer file only in part. Each of those settings counts as
+    /// edited at the next start, whether the file keeps the edit or takes it back.
+    #[must_use]
+    pub fn interrupted_by(&self, newer: &Self) -> Self {
+        let mut record = self.clone();
+        for (index, entry) in self.places_of(newer).into_iter().zip(&newer.entries) {
+            if let Some(index) = index {
+                let (old, new) = (&self.entries[index].settings, &entry.settings);
+                let edited = old
+                    .keys()
+                    .chain(new.keys())
+                    .filter(|key| old.get(*key) != new.get(*key));
+                let unknown = edited.map(|key| (key.clone(), String::new()));
+                record.entries[index].settings.extend(unknown);
+            }
+        }
+        record
+    }
+
+    fn places_of(&self, newer: &Self) -> Vec<Option<usize>> {
         let fixed = HashSet::<&str>::from_iter(newer.entries.iter().filter_map(|it| it.id.as_deref()));
         let (mut by_id, mut by_name) = (HashMap::new(), HashMap::new());
         for (index, entry) in self.entries.iter().enumerate() {
@@ -117,7 +144,7 @@ impl Applied {
                 None => namesake.copied(),
             });
         }
-        Vec::from_iter(found.into_iter().map(|index| self.entries.get(index?)))
+        found
     }
 }
 
@@ -181,16 +208,18 @@ pub fn changed(
 /// Gives the settings that were not edited the bus's values, and returns their names.
 fn keep_unedited(entry: &mut Entry, existing: &Existing, is_edited: impl Fn(&str) -> bool) -> Vec<String> {
     let [new_url, old_url] = [&entry.settings, &existing.settings].map(|it| it.get("push_url")?.as_str());
-    // The other settings of an endpoint end with it, and its headers must not go to another host.
+    // The other settings of an endpoint begin and end with it. Its headers and certificates are for one host, so they
+    // come from the side whose URL counts.
     let goes_with_url = |key: &str| match new_url {
         None => key.starts_with("push_"),
         Some(new) => {
             let is_moved = !old_url.is_some_and(|old| is_same_origin(new, old));
-            is_moved && (key == PUSH_HEADERS || (key.starts_with("push_") && old_url.is_none()))
+            let is_for_host = [PUSH_HEADERS, "push_trust"].contains(&key);
+            is_moved && (is_for_host || (key.starts_with("push_") && old_url.is_none()))
         }
     };
     let keys = entry.settings.keys().chain(entry.state.keys());
-    let kept = keys.filter(|key| !(is_edited(key) || (is_edited("push_url") && goes_with_url(key))));
+    let kept = keys.filter(|key| !is_edited(if goes_with_url(key) { "push_url" } else { key }));
     let kept = Vec::from_iter(kept.cloned());
     for key in &kept {
         if entry.state.remove(key).is_none() {

@@ -57,7 +57,12 @@ pub(crate) async fn apply(
             error = format!("{:#}", describe(failed)),
             "the unchanged definitions were applied only in part. The bus serves, and its next start tries again"
         ),
-        Err(failed) => return Err(describe(failed)),
+        Err(failed) => {
+            if let (Failed::Write(..), Some(last)) = (&failed, &last) {
+                record(&last.interrupted_by(&Applied::of(definitions)), data);
+            }
+            return Err(describe(failed));
+        }
     }
     Ok(())
 }

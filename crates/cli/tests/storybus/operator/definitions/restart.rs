@@ -190,6 +190,51 @@ fn an_edit_changes_only_its_own_setting() {
 }
 
 #[test]
+fn an_edited_header_goes_only_to_the_host_of_the_file() {
+    let hook = |name| {
+        format!("{{ name = '{name}', push_url = 'http://127.0.0.1:1/', push_headers = ['X-One: a'] }}")
+    };
+    let hooks = ["moved", "removed", "untouched"].map(hook).join(", ");
+    let (home, original) = (Home::new(), FILE.replace("{ name = \"rundown\" }", &hooks));
+    let file = save(&home, &original);
+    let flags = ["--no-push", "--push-allow", "127.0.0.0/8", "--definitions", &file];
+    let bus = serve(&home, &flags);
+    std::fs::write(home.path("headers"), "X-Own: b").unwrap();
+    let moved = ["--push", "http://127.0.0.2:1/", "--push-headers-file", "headers"];
+    done(&home, &[&["consumers", "update", "moved"][..], &moved].concat());
+    done(&home, &["consumers", "update", "removed", "--push", ""]);
+    bus.kill();
+
+    save(&home, original.replace("X-One", "X-Two"));
+    let _bus = serve(&home, &flags);
+    let headers = |name| json(&home, &["consumers", "show", name])["push_headers"].take();
+    let shown = ["moved", "removed", "untouched"].map(headers);
+    assert_eq!(json!(shown), json!([["X-Own"], [], ["X-Two"]]));
+}
+
+#[test]
+fn an_edit_that_was_applied_in_part_can_be_taken_back() {
+    let home = Home::new();
+    let original = FILE.replace("\"rundown\" }", "'rundown', message_types = ['story.context'] }");
+    let file = save(&home, &original);
+    serve(&home, &["--definitions", &file]).kill();
+    // The credentials of the new client cannot be written.
+    std::fs::remove_dir_all(home.path("data/clients")).unwrap();
+    std::fs::write(home.path("data/clients"), "").unwrap();
+    save(
+        &home,
+        original.replace("['story.context'] }", "['*'] }, { name = 'web' }"),
+    );
+    assert_ne!(refused_start(&home, &file), 0);
+    assert!(home.read("err").contains("updated from the definitions"));
+
+    save(&home, &original);
+    let _bus = serve(&home, &["--definitions", &file]);
+    let shown = json(&home, &["consumers", "show", "rundown"]);
+    assert_eq!(shown["message_types"], json!(["story.context"]));
+}
+
+#[test]
 fn a_deleted_workspace_stays_deleted_when_its_clients_are_edited() {
     let home = Home::new();
     let file = save(&home, FILE);
