@@ -27,7 +27,7 @@ pub const RESEND_MARGIN: Duration = Duration::from_mins(5);
 pub const STEPS_AFTER_RESTORE: [&str; 6] = [
     "Repeat the changes of workspaces, clients and secrets since the backup. Deleted clients and earlier filters are back, and would decide who gets the resent messages.",
     "Erase the stories again that were erased since the backup.",
-    "Resume the bus if it is held, and wait until each producer has resent its messages. A relay does that by itself. Ask the other producers to do it.",
+    "Resume the bus if it is held, and wait until each producer has resent its messages. A relay does that by itself. Ask the other producers to do it. Then erase the stories of step 2 once more, because their resent events without a story id have passed.",
     "Look at each story whose newest snapshot was refused. If that snapshot is right, reset the story, and let its producer save it again.",
     "Take a new backup.",
     "Close the restore.",

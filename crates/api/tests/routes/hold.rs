@@ -93,6 +93,26 @@ fn a_story_that_the_restore_has_lost_is_erased_before_its_resend() {
 }
 
 #[test]
+fn a_second_erasure_finds_the_resent_events_of_a_story_that_the_restore_has_lost() {
+    let world = World::new();
+    let room = world.room();
+    hold(&world, &room.tenant);
+    erase(&world, &room, "story-1");
+    resume(&world);
+    let (snapshot, mut event) = (snapshot_of(1, 7), note(1));
+    event["correlation_id"] = snapshot["correlation_id"].clone();
+    let resent = world.publish_as(&room, &room.producer, &snapshot);
+    resent.is_refused(409, "story.erased");
+    world.accept(&room, &event);
+    world.accept(&room, &note(2));
+
+    erase(&world, &room, "story-1");
+    let mut events = world.drain(&room);
+    events.retain(|it| it["message_type"] == "asset.note");
+    assert_eq!(events, [note(2)]);
+}
+
+#[test]
 fn where_filters_settle_slowly_the_bus_resumes_only_when_a_changed_one_applies() {
     let mut world = World::new();
     let room = world.room();

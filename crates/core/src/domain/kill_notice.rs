@@ -112,6 +112,15 @@ pub fn kill_notice_id(mut uuid: [u8; 16]) -> MessageId {
     MessageId::from_bytes(uuid)
 }
 
+/// The correlation id for the kill of a story whose own is not known. `uuid` is random.
+pub(crate) fn invented_correlation(uuid: [u8; 16]) -> CorrelationId {
+    CorrelationId::from_bytes(*kill_notice_id(uuid).as_bytes())
+}
+
+pub(crate) fn is_invented_correlation(id: &str) -> bool {
+    id.parse().is_ok_and(is_kill_notice_id)
+}
+
 /// Whether a message is a notice.
 #[must_use]
 pub fn is_kill_notice(attributes: &Attributes) -> bool {

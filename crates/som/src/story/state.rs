@@ -252,6 +252,13 @@ impl StoryState {
         self
     }
 
+    /// The same erased story, whose correlation id has become known.
+    #[must_use]
+    pub fn with_correlation(mut self, correlation_id: &str) -> Self {
+        correlation_id.clone_into(&mut self.correlation_id);
+        self
+    }
+
     /// The consumers that got the kill, if that of an erasure is the story's last snapshot.
     pub fn kill_recipients(&self) -> &[ConnectionId] {
         &self.kill_recipients

@@ -9,14 +9,14 @@
 
 use std::time::Duration;
 
-use storybus_protocol::id::{CorrelationId, MessageId};
+use storybus_protocol::id::MessageId;
 use storybus_protocol::rights::EraseStory;
 use storybus_som::story::StoryState;
 
 use super::progress::{Progress, StepFailed, failed};
 use crate::bus::Bus;
 use crate::domain::job::{Erasure, ErasureStage, Job, JobState, Work};
-use crate::domain::kill_notice::{PRODUCER, TOMBSTONE_HEAD, kill_notice_id};
+use crate::domain::kill_notice::{PRODUCER, TOMBSTONE_HEAD, invented_correlation, kill_notice_id};
 use crate::domain::record::{ContentHash, Record, RecordKey, RecordState, Story, StoryKey, story_digest};
 use crate::domain::refusal::Refusal;
 use crate::ops::rights::{Principal, WorkspaceHandle};
@@ -185,7 +185,7 @@ impl Bus {
         let mut state = StoryState::default().erased();
         // Consumers may have snapshots that the restore has lost. The kill outranks those by its epoch.
         if workspace.open_restore().is_some() {
-            let unknown = || CorrelationId::from_bytes(self.random_uuid());
+            let unknown = || invented_correlation(self.random_uuid());
             let correlation = erasure.correlation_ids.first().copied().unwrap_or_else(unknown);
             state = StoryState::erased_after_loss(correlation.to_string());
         }

@@ -95,6 +95,7 @@ impl Bus {
             let in_the_way = match decide(message, &reading, now, self.settings.window) {
                 Step::Duplicate => return Ok(duplicate(message, self.first_epoch(message, &reading).await)),
                 Step::Refuse(mut refusal) => {
+                    self.keep_lost_correlation(message, &reading).await?;
                     refusal.is_outdated =
                         refusal.is_outdated || self.is_late_takedown(message, &reading, &refusal).await;
                     return Err(self.explain_unreadable_head(message, &reading, refusal).await);

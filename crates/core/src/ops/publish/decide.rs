@@ -28,7 +28,7 @@ const STORY_ID: &str = "/payload/story_id";
 pub(super) enum Step {
     /// It was published: `200`.
     Duplicate,
-    /// Refused; nothing is written.
+    /// Refused; nothing is recorded.
     Refuse(Refusal),
     /// An attempt at it, or at a newer snapshot that may still fail, holds its claim until this time at most.
     InFlight(Millis),

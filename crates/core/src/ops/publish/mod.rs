@@ -13,6 +13,7 @@ mod decide;
 mod kill;
 mod late_retry;
 mod late_takedown;
+mod lost_correlation;
 mod offline;
 mod refused;
 mod unreadable_head;
