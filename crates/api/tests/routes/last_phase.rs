@@ -84,8 +84,29 @@ fn a_replay_of_the_latest_delivers_the_kill_of_an_archived_story() {
     assert_eq!(world.job(&room, "replays", json!({"latest": true}))["moved"], 2);
     let (first, second): (Vec<_>, Vec<_>) =
         (world.drain(&room).into_iter()).partition(|it| it["payload"]["story_id"] == "story-1");
-    assert!(first.ends_with(&[kill, archived]), "{first:?}");
+    assert_eq!(first, [kill, archived]);
     assert_eq!(second, [never_killed]);
+}
+
+#[test]
+fn a_redrive_that_skips_a_snapshot_delivers_the_newer_one_if_a_filter_had_left_that_out() {
+    let world = World::new();
+    let room = world.room();
+    let filter = |types: &[&str]| {
+        world.clock.advance(Duration::from_secs(1));
+        let consumer = room.of_tenant(&format!("consumers/{}", room.consumer.id));
+        world
+            .operate("PATCH", &consumer, Some(json!({"message_types": types})))
+            .is_ok();
+        world.clock.advance(Duration::from_secs(1));
+    };
+    world.accept(&room, &snapshot_of(1, 1));
+    world.reject_all(&room, "no");
+    filter(&["link.*"]);
+    world.accept(&room, &snapshot_of(1, 2));
+    filter(&[]);
+    world.job(&room, "redrives", json!({"skip_outdated": true}));
+    assert_eq!(world.drain(&room), [snapshot_of(1, 2)]);
 }
 
 #[test]

@@ -316,9 +316,9 @@ fn why_nothing_moved(job: &Job, carried: &str) -> String {
         JobKind::Replay if job.latest => {
             "the bus keeps no snapshot that matches the request and the consumer's filter".to_owned()
         }
-        JobKind::Redrive if job.scanned > 0 => {
-            "all selected dead letters are outdated snapshots, which the consumer does not need".to_owned()
-        }
+        JobKind::Redrive if job.scanned > 0 => format!(
+            "all selected dead letters are outdated snapshots. If the consumer has lost the newer ones, as by a purge: storybus replay {consumer} --latest{carried}"
+        ),
         JobKind::Replay if !entries(&job.message_ids).is_empty() => format!(
             "the request or the consumer's filter leaves these messages out: storybus consumers show {consumer}{carried}"
         ),

@@ -129,16 +129,19 @@ impl Bus {
         } else {
             progress.end = (next.walk == Walk::Over).then_some(JobState::Done);
         }
+        progress.moved = count(snapshots.len());
+        let hidden = self.with_hidden_kill(job, consumer, &snapshots).await?;
+        // The last phase delivers those after their kill. An inbox would skip a kill that came second.
+        snapshots.retain(|it| story_of(&it.head).is_none_or(|story| !hidden.contains(&story)));
         for snapshot in snapshots.iter().filter(|_| lags) {
             progress.touched.delivered_message(&snapshot.head);
         }
-        let hidden = self.with_hidden_kill(job, consumer, &snapshots).await?;
         let stored = next.doubtful.drain(..).map(|doubtful| doubtful.story);
         hidden
             .into_iter()
             .chain(stored)
             .for_each(|story| progress.touched.unknown(story));
-        (progress.moved, progress.work) = (count(snapshots.len()), Some(Work::Latest(next)));
+        progress.work = Some(Work::Latest(next));
         let messages = snapshots
             .into_iter()
             .map(from_archive)

@@ -120,7 +120,8 @@ impl Bus {
     /// passes, and a kill whose story was only archived since.
     ///
     /// Returns the stories that have changed since the job began, or whose newest snapshot is not stored yet. A step
-    /// that was not saved may have judged those otherwise, so they are left to the last phase.
+    /// that was not saved may have judged those otherwise, so they are left to the last phase. So are the stories whose
+    /// newest snapshot was not routed to the consumer.
     async fn skip_replaced(
         &self,
         job: &Job,
@@ -155,9 +156,15 @@ impl Bus {
                     heads.get(story) == Some(&last.message_id)
                         && self.allowing_for_skew(last.published_at) <= job.created_at
                 });
-                uncertain.extend((!is_settled).then_some(*story));
-                let has_content = newest.content.is_some();
-                let needed = Vec::from_iter(newest.needed().into_iter().map(|it| it.head.message_id));
+                let (has_content, needed) = (newest.content.is_some(), newest.needed());
+                let is_lacking = needed.iter().any(|it| {
+                    !self.was_routed_to(consumer, &it.head)
+                        && letters
+                            .iter()
+                            .all(|letter| letter.message_id != it.head.message_id)
+                });
+                uncertain.extend((!is_settled || is_lacking).then_some(*story));
+                let needed = Vec::from_iter(needed.into_iter().map(|it| it.head.message_id));
                 ends.insert(*story, (has_content, needed));
             }
         }
