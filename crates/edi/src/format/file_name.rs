@@ -92,7 +92,7 @@ fn decode_word(word: &str) -> Option<(&str, Vec<u8>, &str)> {
 }
 
 fn text(bytes: &[u8], charset: &str) -> String {
-    let encoding = Encoding::for_label(charset.as_bytes()).unwrap_or(UTF_8);
+    let encoding = Encoding::for_label_no_replacement(charset.as_bytes()).unwrap_or(UTF_8);
     encoding.decode(bytes).0.into_owned()
 }
 
@@ -104,6 +104,7 @@ mod tests {
     fn a_name_is_read_in_its_declared_character_set() {
         for (parameter, name) in [
             ("filename*=Shift_JIS''%90%BF%8B%81.csv", "請求.csv"),
+            ("filename*=ISO-2022-KR''a.csv", "a.csv"),
             ("filename*0*=iso-8859-2''%B3; filename*1=a.csv", "ła.csv"),
             (
                 "filename=\"=?ISO-8859-1?Q?M=E4?= =?UTF-8?Q?=C3?= =?UTF-8?Q?=9F?=.csv\"",

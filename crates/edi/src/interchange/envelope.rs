@@ -9,7 +9,7 @@ use super::application_advice::{APPLICATION_ADVICE, ApplicationAdvice};
 use super::correction::CorrectionContent;
 use super::document::{InterchangeDocument, without_zeros};
 use super::element::Element;
-use super::order::{ORDER_SET, OrderContent};
+use super::order::{ORDER_SET, OrderAddress, OrderContent};
 use super::segment::{Segment, Segments, skip_padding};
 use super::{Interchange, Reference, Standard, SyntaxError};
 
@@ -74,6 +74,8 @@ struct Walk<'a> {
     correction: Option<CorrectionContent>,
     /// The same, if it is an X12 order.
     order: Option<OrderContent>,
+    /// What the open envelopes add to an order's content.
+    order_address: OrderAddress,
 }
 
 /// What follows the first interchange. Without a trailer, it ends where the next one begins.
@@ -114,6 +116,7 @@ pub(super) fn read(
         first_reference: 0,
         correction: None,
         order: None,
+        order_address: OrderAddress::default(),
         open: Vec::new(),
         found: Interchange {
             standard,
@@ -153,6 +156,7 @@ impl Walk<'_> {
         let tag = segment.element(0);
         if let Some(level) = self.levels.iter().position(|level| level.header == tag) {
             self.header(level, segment)?;
+            self.order_address.read(&tag, segment);
             let kind = self.open.last().map(|open| open.kind.clone()).unwrap_or_default();
             if level == MESSAGE {
                 self.number = Element::document_number(&kind);
@@ -161,7 +165,7 @@ impl Walk<'_> {
                     APPLICATION_ADVICE => Some(ApplicationReport::Advice(ApplicationAdvice::default())),
                     _ => None,
                 };
-                self.order = (kind == ORDER_SET).then(OrderContent::new);
+                self.order = (kind == ORDER_SET).then(|| OrderContent::new(&self.order_address));
                 self.seen.clear();
                 self.first_reference = self.found.references.len() - 1;
             }

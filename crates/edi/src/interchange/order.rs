@@ -11,17 +11,36 @@ pub(crate) const ORDER: &str = "BEG03+content";
 /// The type of an order's transaction set.
 pub(super) const ORDER_SET: &str = "850";
 
-/// The segments between `ST` and `SE`.
+/// The same segments are another order if they were a test, or are between other divisions.
+#[derive(Default)]
+pub(super) struct OrderAddress {
+    usage: String,
+    divisions: [String; 2],
+}
+
+impl OrderAddress {
+    pub(super) fn read(&mut self, tag: &str, header: &Segment<'_>) {
+        match tag {
+            "ISA" => self.usage = header.element(15),
+            "GS" => self.divisions = [2, 3].map(|place| header.element(place)),
+            _ => {}
+        }
+    }
+}
+
+/// The address, and the segments between `ST` and `SE`.
 pub(super) struct OrderContent {
     number: String,
     checksum: crc::Digest<'static, u64>,
 }
 
 impl OrderContent {
-    pub(super) fn new() -> Self {
+    pub(super) fn new(address: &OrderAddress) -> Self {
+        let (mut checksum, [sender, recipient]) = (CHECKSUM.digest(), &address.divisions);
+        checksum.update(format!("{}\n{sender}\n{recipient}\n", address.usage).as_bytes());
         Self {
             number: String::new(),
-            checksum: CHECKSUM.digest(),
+            checksum,
         }
     }
 

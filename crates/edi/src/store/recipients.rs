@@ -39,8 +39,8 @@ impl OtherCompanies {
         }
         let detail = format!(
             "the interchange for {target} names the recipient {recipient}, which so far only {other} has had, so it \
-             was not sent: send it to {other}. If both serve this recipient, set any_recipient = true for one of \
-             them. If {other} got its message {key} by mistake, run `storybus outbox release {key} --all --target {other}`"
+             was not sent. If it is meant for {other}, send it there. If both use this id, set any_recipient = true for \
+             one of them. If {other} got its message {key} by mistake, run `storybus outbox release {key} --all --target {other}`"
         );
         Err(Error::refused(rule::WRONG_RECIPIENT, detail))
     }

@@ -6,6 +6,7 @@ STORYBUS_SEEDS sets the number of seeded runs.
 import json
 import os
 import random
+import re
 
 import pytest
 from hub import NAMES_AND_KEYS, toml
@@ -125,7 +126,18 @@ def test_an_order_is_refused_only_with_its_whole_content(hub, peer, outbox):
     hub.send(order(1, 5))
     assert "edi.reference_reused" in hub.send(order(2, 5), 2)
     hub.send(order(3, 6))
-    assert len(peer.booked) == 2
+    hub.send(order(4, 5).replace(b"*P*", b"*T*", 1))
+    hub.send(re.sub(rb"(GS\*PO\*\w+\*)\w+", rb"\1SPARES", order(5, 5)))
+    assert len(peer.booked) == 4
+
+
+def test_a_plain_migration_updates_the_edi_tables_only_if_they_exist(hub, postgres):
+    hub.outbox, index = postgres, "SELECT 1 FROM pg_indexes WHERE indexname = 'edi_references_recipient'"
+    hub.run("outbox migrate")
+    assert not hub.sql(index)
+    hub.run("outbox migrate --edi")
+    hub.sql("DROP INDEX edi_references_recipient")
+    assert "updated" in hub.run("outbox migrate") and hub.sql(index)
 
 
 def test_a_clerk_finds_an_invoice_by_what_the_partner_says(hub, peer, outbox):

@@ -64,8 +64,8 @@ pub(super) async fn migrate(
         .await
         .map_err(|error| failed(outbox, &error))?;
     let mut flags = Vec::from_iter((!missing.is_empty()).then_some("--upgrade"));
-    if with_edi {
-        let (store, unusable) = (Store::new(outbox.clone()), |error| edi::failed(&at, &error));
+    let (store, unusable) = (Store::new(outbox.clone()), |error| edi::failed(&at, &error));
+    if with_edi || store.probe().await.is_ok() {
         if store.migrate().await.map_err(unusable)? && migrated == Migrated::UpToDate {
             migrated = Migrated::Updated;
         }
@@ -76,7 +76,7 @@ pub(super) async fn migrate(
     }
     // A migration notices a restore too, and a backup may be older than the EDI tables.
     if migrated == Migrated::Updated {
-        edi::reserve_lost_attempts(outbox, &Store::new(outbox.clone())).await?;
+        edi::reserve_lost_attempts(outbox, &store).await?;
     }
     let (word, text) = match migrated {
         // The outbox works without them, and scripts of earlier releases expect success here.

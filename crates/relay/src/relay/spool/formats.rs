@@ -51,7 +51,12 @@ pub(super) fn ending(bytes: &[u8]) -> Ending {
             it.starts_with(|first: char| first.is_alphabetic() || "?!_\u{fffd}".contains(first))
         })
     };
-    if !is_xml(&lossy_text(&bytes[..bytes.len().min(1024)])) {
+    let start = lossy_text(&bytes[..bytes.len().min(1024)]);
+    // Stock quotes, for example, have the header `<TICKER>,<DATE>`.
+    let is_table = start
+        .split_once('>')
+        .is_some_and(|(_, rest)| rest.starts_with([',', ';', '|']));
+    if !is_xml(&start) || is_table {
         return Ending::Unknown;
     }
     let text = lossy_text(bytes);
@@ -171,7 +176,14 @@ mod tests {
 
     #[test]
     fn other_formats_have_no_known_end() {
-        for text in ["", "a;b\n<1;2", "<5;small\n", "<<HEAD>>", "<head/>\n1;2\n"] {
+        for text in [
+            "",
+            "a;b\n<1;2",
+            "<5;small\n",
+            "<<HEAD>>",
+            "<TICKER>,<DATE>\nA,1\n",
+            "<head/>\n1;2\n",
+        ] {
             assert_eq!(ending(text.as_bytes()), Ending::Unknown, "{text}");
         }
     }
