@@ -144,3 +144,14 @@ def test_a_scheduled_job_counts_the_rows(vendor):
         db.cursor().execute(f"SELECT 1 FROM storybus_outgoing WHERE id = {row} FOR UPDATE")
         assert vendor.relay("--until-empty").ends() == 4
     assert vendor.relay("--until-empty").ends() == 0 and vendor.row("locked") == ("delivered",)
+
+
+def test_a_scheduled_job_that_is_stopped_does_not_report_an_empty_table(vendor):
+    vendor.insert("waiting")
+    with vendor.connect() as db:
+        db.cursor().execute("LOCK TABLES storybus_outgoing WRITE")
+        relay = vendor.relay("--until-empty")
+        until(lambda: "reading storybus_outgoing" in relay.log())
+        relay.process.terminate()
+        assert relay.ends() == 4 and "may still have new rows" in relay.log()
+    assert vendor.row("waiting") == ("new",)

@@ -337,6 +337,9 @@ async fn job_result(
             "not every row of storybus_outgoing is in the outbox: see its columns state and last_detail"
         );
     }
+    if rows.is_uncounted {
+        tracing::warn!("the run was stopped, so storybus_outgoing may still have new rows");
+    }
     let refused = refused.saturating_sub(refused_before);
     let has_messages = refused + pending + parked > 0;
     if has_messages {
@@ -349,7 +352,7 @@ async fn job_result(
     }
     Ok(if refused + rows.not_enqueued > 0 {
         exit::REFUSED
-    } else if has_messages || has_rows || may_hide {
+    } else if has_messages || has_rows || rows.is_uncounted || may_hide {
         exit::GAVE_UP
     } else {
         exit::DONE

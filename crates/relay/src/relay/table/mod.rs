@@ -78,6 +78,8 @@ pub struct UnsentRows {
     pub waiting: u64,
     /// The rows of this run that are no valid messages.
     pub not_enqueued: u64,
+    /// Whether a signal has ended the run before the rows were counted.
+    pub is_uncounted: bool,
 }
 
 pub(super) struct TableContext {
@@ -149,14 +151,18 @@ impl TableTask {
             }
             SystemClock.sleep(STOP_TIME).await;
         };
-        tokio::select! {
-            ended = &mut self.task => ended.unwrap_or_else(|error| Err(TableError::Unavailable(error.to_string()))),
+        let unsent = tokio::select! {
+            ended = &mut self.task => ended.map_err(|error| TableError::Unavailable(error.to_string()))??,
             () = late => {
                 self.task.abort();
                 tracing::warn!("the last results are not in the table yet; the next start writes them");
-                Ok(UnsentRows::default())
+                UnsentRows::default()
             }
-        }
+        };
+        Ok(UnsentRows {
+            is_uncounted: self.stop.is_requested(),
+            ..unsent
+        })
     }
 }
 
