@@ -126,8 +126,9 @@ impl Field {
     }
 
     /// For a stored value with secrets that the form does not show. A change of those is a conflict too.
-    pub(crate) fn with_unseen(mut self, secrets: &[&str]) -> Self {
-        self.stored = format!("{}.{}", self.stored, digest(secrets));
+    /// A digest of them would let the page's reader test guesses.
+    pub(crate) fn with_revision(mut self, revision: u64) -> Self {
+        self.stored = format!("{}.{revision}", self.stored);
         self
     }
 

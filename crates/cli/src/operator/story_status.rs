@@ -2,6 +2,7 @@
 
 use storybus_protocol::admin::{
     EditorialDecision, OpenItem, OpenItemsGap, SnapshotStatus, StoryHolder, StoryStatus, WITHOUT_RETRY_NOTE,
+    bare_id,
 };
 
 use super::names::Names;
@@ -102,7 +103,7 @@ fn decision_row(decision: &EditorialDecision, open: &[OpenItem]) -> Vec<Cell> {
         .iter()
         .filter(|item| item.stands)
         .flat_map(|item| &item.blocks);
-    let is_held = held.any(|id| decision.target_id.as_ref() == Some(id));
+    let is_held = held.any(|id| decision.target_id.as_deref().map(bare_id) == Some(id));
     vec![
         match &decision.action {
             Some(action) if is_held => Cell::new(format!("{action} (still held)")).toned(Tone::Warn),

@@ -240,8 +240,9 @@ pub(crate) async fn redrive(v: &Visit) -> Answer {
         .await?
         .redrive_preview(&selection.members)
         .await?;
-    // Someone who has chosen only outdated snapshots means those.
     let are_all_outdated = preview.complete && preview.outdated == preview.count;
+    // Someone who has picked only outdated snapshots means those. "All" leaves them out, as on the command line.
+    let means_outdated = are_all_outdated && selection.members.message_ids.is_some();
     if preview.outdated > 0 && preview.complete && !are_all_outdated {
         selection.amount = text::count(preview.count - preview.outdated, "dead letter");
     }
@@ -264,7 +265,7 @@ pub(crate) async fn redrive(v: &Visit) -> Answer {
             "with_outdated",
             "Outdated snapshots",
             meaning,
-            are_all_outdated,
+            means_outdated,
         )];
     }
     if let Some(warning) = overlap_warning(v).await? {

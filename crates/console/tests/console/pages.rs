@@ -79,7 +79,9 @@ fn all_means_all_that_were_there_when_the_page_was_loaded() {
         let address = list.link(&format!("{verb} all"));
         let form = world.get(&cookie, &address);
         form.says(&format!("{verb} 52 dead letters of rundown?"));
-        assert_eq!(world.submit(&cookie, &form, &[]).status, 303);
+        // The later snapshot has replaced all of them.
+        let ticked = Vec::from_iter((verb == "Redrive").then_some(("with_outdated", "on")));
+        assert_eq!(world.submit(&cookie, &form, &ticked).status, 303);
         world.finish_jobs();
         world
             .get(&cookie, &room.page("dead-letters"))

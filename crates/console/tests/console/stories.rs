@@ -24,6 +24,12 @@ fn a_consumer_redrives_without_the_outdated_and_replays_the_latest() {
         .says("Left out as outdated");
     let letters = world.get(&cookie, &room.page("dead-letters"));
     assert!(!letters.says("older").text().contains("story.context: newer"));
+    let again = world.get(&cookie, &letters.link("Redrive all"));
+    let job = world.submit(&cookie, &again, &[]);
+    world.finish_jobs();
+    world
+        .get(&cookie, job.header("location"))
+        .says("Left out as outdated");
 
     let latest = queue.link("Replay the last snapshots");
     let preview = world.get(&cookie, &format!("{latest}&preview=yes"));

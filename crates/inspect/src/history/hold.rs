@@ -8,32 +8,11 @@ use storybus_core::domain::archived::Head;
 use storybus_core::domain::record::{StoryKey, story_digest};
 use storybus_core::domain::time::{Millis, ceil_millis};
 use storybus_json::Value;
+use storybus_protocol::admin::bare_id;
 use storybus_protocol::id::MessageId;
 
 /// The clocks of a skill and of the system that decides may differ by so much.
 const CLOCK_SKEW: Duration = Duration::from_mins(5);
-
-/// What systems write before an id: the action that SOM's reference skill blocks, or the kind of the thing.
-const ID_PREFIXES: [&str; 7] = [
-    "air:",
-    "commit:",
-    "distribute:",
-    "publish:",
-    "asset:",
-    "link:",
-    "telling:",
-];
-
-/// The id of an asset, a link or a telling without its prefixes: `clip` for `commit:asset:clip`.
-///
-/// Other colons stay, because an id may be a URL.
-#[must_use]
-pub fn bare_id(mut id: &str) -> &str {
-    while let Some(rest) = ID_PREFIXES.iter().find_map(|prefix| id.strip_prefix(prefix)) {
-        id = rest;
-    }
-    id
-}
 
 /// The first half of a digest, which is enough to tell apart the ids of one story.
 pub(super) fn short_digest(digest: [u8; 16]) -> u64 {

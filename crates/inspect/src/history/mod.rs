@@ -20,7 +20,6 @@ mod trace_reasons;
 
 pub use activity::{Activity, ActivityPage, ActivityQuery};
 pub use changed_stories::{ChangedStory, StoryFilter};
-pub use hold::bare_id;
 pub use marked_stories::MarkedStory;
 pub use stories::{StoryTimeline, TimelinePage, TitledStory};
 pub use story_history::{Correlated, Neighbours, StoryEvent, StoryHistory};

@@ -2,9 +2,9 @@
 
 use storybus_core::domain::archived::Archived;
 use storybus_json::{Document, Value};
-use storybus_protocol::admin::{EditorialDecision, OpenItem, OpenKind};
+use storybus_protocol::admin::{EditorialDecision, OpenItem, OpenKind, bare_id};
 
-use super::hold::{self, bare_id};
+use super::hold;
 use super::story_index::OpenEntry;
 
 const MAX_CHARACTERS: usize = 300;

@@ -193,6 +193,28 @@ pub enum OpenKind {
     Unknown,
 }
 
+/// What systems write before an id: the action that SOM's reference skill blocks, or the kind of the thing.
+const ID_PREFIXES: [&str; 7] = [
+    "air:",
+    "commit:",
+    "distribute:",
+    "publish:",
+    "asset:",
+    "link:",
+    "telling:",
+];
+
+/// The id of an asset, a link or a telling without its prefixes: `clip` for `commit:asset:clip`.
+///
+/// Other colons stay, because an id may be a URL.
+#[must_use]
+pub fn bare_id(mut id: &str) -> &str {
+    while let Some(rest) = ID_PREFIXES.iter().find_map(|prefix| id.strip_prefix(prefix)) {
+        id = rest;
+    }
+    id
+}
+
 /// A `system.audit`. Its texts are cut to 300 characters.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]

@@ -264,7 +264,7 @@ const HOLDS: [(&[&str], bool, Prepare); 6] = [
     }),
     (&["clip"], false, |room| {
         hold(room, &["commit:clip"]);
-        clear(room, "clip", LONG_AGO, None);
+        clear(room, "asset:clip", LONG_AGO, None);
     }),
     (&[], true, |room| {
         clear(room, "clip", LONG_AGO, Some(&hold(room, &["commit:clip"])))

@@ -74,8 +74,7 @@ pub(crate) fn fields(v: &Visit, old: Option<&Consumer>) -> Vec<Field> {
     let registrations: Vec<_> = registrations
         .filter_map(|it| serde_json::to_string(it).ok())
         .collect();
-    let headers = push.into_iter().flat_map(|push| &push.headers);
-    let header_values = Vec::from_iter([v.id()].into_iter().chain(headers.map(|it| it.value.0.as_str())));
+    let revision = push.map_or(0, |push| push.revision);
     let mut fields = vec![
         Field::lines("message_types", "Message types", &filter.message_types)
             .help("One on each line, such as story.context or telling.*. Empty: all."),
@@ -105,7 +104,7 @@ pub(crate) fn fields(v: &Visit, old: Option<&Consumer>) -> Vec<Field> {
         ),
         Field::lines("registrations", "Skill registrations", &registrations)
             .help(r#"One on each line, as JSON: {"skill_id": "…", "instance_label": "…", "values": {}}"#),
-        Field::lines("push_headers", "Push headers", &header_names(push)).with_unseen(&header_values).help(
+        Field::lines("push_headers", "Push headers", &header_names(push)).with_revision(revision).help(
             "One on each line, such as Authorization: Bearer abc. Values are never shown again; a name alone keeps its value.",
         ),
         Field::number("push_concurrency", "Pushes at a time", push.and_then(|push| push.concurrency))

@@ -1,8 +1,7 @@
 //! The last decision about each asset, link and telling, as `system.audit` reports it.
 
 use storybus_core::domain::time::{Millis, ceil_millis};
-use storybus_inspect::history::bare_id;
-use storybus_protocol::admin::EditorialDecision;
+use storybus_protocol::admin::{EditorialDecision, bare_id};
 
 use super::events::Cast;
 use super::words;
