@@ -243,8 +243,8 @@ function derivedId(payload: unknown): string {
   if (!isObject(payload)) throw new InvalidMessageError("payload must be an object");
   if (typeof payload.story_id === "string") return storyCorrelationId(payload.story_id);
   throw new InvalidMessageError(
-    "the payload has no story_id, so give the story's correlationId or a cause: consumers get" +
-      " messages in order only if that id is the same",
+    "the payload has no story_id as a string, so give the story's correlationId or a cause:" +
+      " consumers get messages in order only if that id is the same",
   );
 }
 

@@ -101,7 +101,7 @@ async fn metrics(State(shared): State<Arc<Shared>>, request: Request) -> Respons
 async fn require_viewer(bus: &Bus, headers: &HeaderMap) -> Result<(), Refusal> {
     let Some(token) = bearer_token(headers) else {
         let why = "/metrics needs the token of a viewer of all workspaces, except from the bus's own machine: give Prometheus \
-            `oauth2` with such an operator's id and secret, or start the bus with --metrics-allow NETWORK";
+            `oauth2` with such an operator's id and secret. If its requests pass no proxy, --metrics-allow NETWORK works too";
         return Err(Refusal::policy(
             RefusalKind::Unauthenticated,
             rule::OPERATOR_UNAUTHENTICATED,

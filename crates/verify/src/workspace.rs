@@ -88,6 +88,14 @@ impl ScratchWorkspace {
         let CreatedWorkspace { tenant } = self
             .post("create a workspace", "", || json!({"name": self.name}))
             .await?;
+        let restore = self
+            .get("look for a restore", &format!("/{tenant}/restore"))
+            .await?;
+        if restore["open"]["held"] == true {
+            let why =
+                "the bus is held after a restore, and takes no message until `storybus restores resume`";
+            return Err(VerifyError::Stalled(why.to_owned()));
+        }
         // A system belongs to one producer, which may be that of an attempt whose answer was lost.
         let members = || json!({"name": "producer", "system_ids": [format!("test-{}", unique_suffix())], "message_types": ["*"]});
         let mut producer: CreatedClient = self

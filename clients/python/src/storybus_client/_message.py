@@ -232,8 +232,8 @@ def _derived_id(payload: object) -> str:
     story_id = payload.get("story_id")
     if not isinstance(story_id, str | UUID):
         raise InvalidMessage(
-            "the payload has no story_id, so give the story's correlation_id or a cause: consumers"
-            " get messages in order only if that id is the same"
+            "the payload has no story_id as a string, so give the story's correlation_id or a"
+            " cause: consumers get messages in order only if that id is the same"
         )
     try:
         return story_correlation_id(story_id if isinstance(story_id, str) else str(story_id))

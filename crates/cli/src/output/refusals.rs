@@ -240,7 +240,9 @@ fn describe(status: u16, violations: &[Reason], client_id: &str) -> String {
             continue;
         }
         seen.push(&v.rule);
-        if let Some(known) = ADVICE.iter().find(|a| a.rule == v.rule) {
+        // As a conflict, this rule is about the state of the bus, and its message says what to do.
+        let needs_advice = !(status == 409 && v.rule == rule::REQUEST_INVALID);
+        if let Some(known) = ADVICE.iter().find(|a| needs_advice && a.rule == v.rule) {
             text.push_str(&format!(
                 "\n  means:   {}\n  to do:   {}",
                 known.means, known.to_do

@@ -64,7 +64,8 @@ fn time_of_day(text: &str) -> Option<Duration> {
 /// A date with or without a time, of which seconds and offset may be missing.
 fn dated(text: &str) -> Option<Time> {
     // `date` and Git print a space before the offset.
-    let text = text.replace(" +", "+").replace(" -", "-");
+    let text = Vec::from_iter(text.split_whitespace()).join(" ");
+    let text = text.replace(" +", "+").replace(" -", "-").replace(" Z", "Z");
     // A zone's name would be ignored.
     let pieces = Pieces::parse(&text)
         .ok()
@@ -204,6 +205,7 @@ mod tests {
             ("2026-09-11 10:30", "2026-09-11T10:30:00Z"),
             ("2026-09-11T10:30Z", "2026-09-11T10:30:00Z"),
             ("2026-09-11 10:30 +0200", "2026-09-11T10:30:00+02:00"),
+            ("2026-09-11  10:30 Z", "2026-09-11T10:30:00Z"),
             ("2 hours ago", "2026-09-11T14:41:00.000Z"),
             ("1.5 Days Ago", "2026-09-10T04:41:00.000Z"),
             ("now", "2026-09-11T16:41:00.000Z"),

@@ -52,6 +52,12 @@ fn a_restore_and_a_copied_backup_serve_only_operators_even_after_a_restart() {
         for command in ["ping", "status"] {
             assert!(operate(&home, &bus, &[command]).contains("held"), "{command}");
         }
+        for words in [&["restores", "close", "--yes"][..], &["verify"]] {
+            let login = ["--credentials-file", "kept.json", "--url", bus.text("/base_url")];
+            let (code, out, err) = told(&bare(&home, words).args(login).output().unwrap());
+            let is_advised = err.contains("restores resume") && !err.contains("correct the value");
+            assert!(code != 0 && is_advised, "{out}{err}");
+        }
 
         operate(&home, &bus, &["restores", "resume", "--yes"]);
         assert_eq!(consumer.drain(tenant, id).len(), 1);

@@ -333,8 +333,8 @@ fn derived_correlation_id(payload: &RawValue) -> Result<String, InvalidEnvelope>
         Ok(OfStory { story_id }) => Ok(story_correlation_id(&story_id)),
         Err(_) => wrong(
             "correlation_id",
-            "the payload has no story_id, so give the story's correlation_id or a cause: consumers get \
-             messages in order only if that id is the same",
+            "the payload has no story_id as a string, so give the story's correlation_id or a cause: \
+             consumers get messages in order only if that id is the same",
         ),
     }
 }

@@ -33,6 +33,9 @@ fn two_secrets_sign_during_a_rotation() {
     assert_eq!(signatures(2), 2);
     assert_eq!(delete(first.text("/secrets/0/secret_id")).status, 204);
     pushed
+        .change(json!({"push_url": "https://other.example/…"}))
+        .is_refused(400, "request.invalid");
+    pushed
         .change(json!({"push_url": "https://other.example/"}))
         .is_ok();
     assert_eq!(signatures(3), 1);

@@ -122,7 +122,11 @@ impl Members for ConsumerMembers {
 }
 
 fn push_fault(members: &ConsumerMembers, networks: &Networks) -> Option<Violation> {
-    let why = networks.endpoint(members.push_url.as_ref()?.as_ref()?).err()?;
+    let url = members.push_url.as_ref()?.as_ref()?;
+    let why = match url.ends_with("/…") {
+        true => "has … in place of its path, as lists show it; take the whole URL from `storybus export`",
+        false => networks.endpoint(url).err()?,
+    };
     Some(limits::fault("/push_url", why))
 }
 
