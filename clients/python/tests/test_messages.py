@@ -53,8 +53,9 @@ def test_the_messages_of_a_story_share_their_correlation_id():
     assert first.correlation_id == "8b49babb-e678-5c2d-bc99-5a65f8753d8b"
     assert create({"story_id": "other"}).correlation_id != first.correlation_id
     assert create({}, cause=first).correlation_id == first.correlation_id
+    assert create({}).correlation_id != create({}).correlation_id
     with pytest.raises(InvalidMessage, match="correlation_id"):
-        create({})
+        Message.create("telling.ended", {}, system=SYSTEM)
 
 
 def test_a_changed_envelope_changes_neither_the_bytes_nor_the_next_snapshot():

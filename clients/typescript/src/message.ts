@@ -3,6 +3,7 @@
 import { rememberEpoch, rememberedEpoch } from "./epochs.js";
 import { InvalidMessageError } from "./errors.js";
 import { newId, storyCorrelationId } from "./ids.js";
+import { SCHEMA_OF_TYPE } from "./schemas.js";
 import type { Envelope, OriginatingSystem, Payloads, StoryContext } from "./som.js";
 import { SYSTEM_TYPES } from "./som.js";
 import { decode, isObject, type Members, reasonOf } from "./text.js";
@@ -77,7 +78,8 @@ export class Message {
     const envelope: Envelope = {
       som_version: "1.0.0",
       message_id: options.messageId ?? newId(),
-      correlation_id: options.correlationId ?? cause?.correlationId ?? derivedId(payload),
+      correlation_id:
+        options.correlationId ?? cause?.correlationId ?? derivedId(messageType, payload),
       ...(cause && { causation_id: cause.messageId }),
       message_type: messageType,
       timestamp: typeof timestamp === "string" ? timestamp : timestamp.toJSON(),
@@ -239,9 +241,10 @@ export function snapshotAfter(
 }
 
 /** With a new id for each message, a retried snapshot could overtake its story's kill. */
-function derivedId(payload: unknown): string {
+function derivedId(messageType: string, payload: unknown): string {
   if (!isObject(payload)) throw new InvalidMessageError("payload must be an object");
   if (typeof payload.story_id === "string") return storyCorrelationId(payload.story_id);
+  if (!SCHEMA_OF_TYPE.has(messageType)) return newId();
   throw new InvalidMessageError(
     "the payload has no story_id as a string, so give the story's correlationId or a cause:" +
       " consumers get messages in order only if that id is the same",

@@ -82,5 +82,6 @@ test("the messages of a story share their correlation_id", () => {
   assert.equal(first.correlationId, "8b49babb-e678-5c2d-bc99-5a65f8753d8b");
   assert.notEqual(create({ story_id: "other" }).correlationId, first.correlationId);
   assert.equal(create({}, { cause: first }).correlationId, first.correlationId);
-  assert.throws(() => create({}), /correlationId/);
+  assert.notEqual(create({}).correlationId, create({}).correlationId);
+  assert.throws(() => Message.create("telling.ended", {}, { system }), /correlationId/);
 });

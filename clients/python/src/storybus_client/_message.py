@@ -12,6 +12,7 @@ from . import som
 from ._epochs import remember_epoch
 from ._errors import InvalidMessage
 from ._ids import new_id, story_correlation_id
+from ._schemas import SCHEMA_OF_TYPE
 from ._text import decode, parse_json
 
 UUID_PATTERN = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}", re.IGNORECASE)
@@ -71,7 +72,7 @@ class Message:
 
         Consumers get messages in order only if they have the same `correlation_id`. A message takes
         that of its `cause`, or else one that is derived from the payload's `story_id`. Without any
-        of these it raises InvalidMessage.
+        of these, a type of SOM raises InvalidMessage, and a type of your own gets a new id.
         """
         envelope: dict[str, Any] = {
             "som_version": "1.0.0",
@@ -84,7 +85,9 @@ class Message:
             "payload": payload,
         }
         if correlation_id is None:
-            envelope["correlation_id"] = cause.correlation_id if cause else _derived_id(payload)
+            envelope["correlation_id"] = (
+                cause.correlation_id if cause else _derived_id(message_type, payload)
+            )
         if cause:
             envelope["causation_id"] = cause.message_id
         if extensions:
@@ -225,12 +228,14 @@ def snapshot_after(
     return Message({**message.envelope, "som_version": version})
 
 
-def _derived_id(payload: object) -> str:
+def _derived_id(message_type: object, payload: object) -> str:
     """With a new id for each message, a retried snapshot could overtake its story's kill."""
     if not isinstance(payload, Mapping):
         raise InvalidMessage("payload must be a mapping")
     story_id = payload.get("story_id")
     if not isinstance(story_id, str | UUID):
+        if str(message_type) not in SCHEMA_OF_TYPE:
+            return new_id()
         raise InvalidMessage(
             "the payload has no story_id as a string, so give the story's correlation_id or a"
             " cause: consumers get messages in order only if that id is the same"

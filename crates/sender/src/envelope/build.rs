@@ -138,7 +138,7 @@ impl Draft {
     }
 
     /// The story's `correlation_id`, which all messages about it carry. By default that of the cause, or else one that is
-    /// derived from the payload's `story_id`. A message without either needs it.
+    /// derived from the payload's `story_id`. Without either, a type of SOM needs it, and any other gets a new one.
     #[must_use]
     pub fn correlation_id(mut self, id: impl ToString) -> Self {
         self.correlation_id = Some(id.to_string());
@@ -209,7 +209,7 @@ impl Draft {
         let extensions = checked_extensions(self.extensions)?;
         let correlation_id = match self.correlation_id {
             Some(given) => given,
-            None => derived_correlation_id(&payload)?,
+            None => derived_correlation_id(&self.message_type, &payload)?.unwrap_or_else(new_id),
         };
         let ids = (
             parsed("message_id", &message_id)?,
@@ -323,14 +323,16 @@ fn checked_payload(given: Option<Result<Box<RawValue>, String>>) -> Result<Box<R
     }
 }
 
-/// With a new id for each message, a retried snapshot could overtake its story's kill.
-fn derived_correlation_id(payload: &RawValue) -> Result<String, InvalidEnvelope> {
+/// With a new id for each message, a retried snapshot could overtake its story's kill. `None`: it belongs to no story.
+fn derived_correlation_id(message_type: &str, payload: &RawValue) -> Result<Option<String>, InvalidEnvelope> {
+    const OF_SOM: [&str; 6] = ["story.", "link.", "telling.", "delivery.", "skill.", "system."];
     #[derive(Deserialize)]
     struct OfStory {
         story_id: String,
     }
     match serde_json::from_str(payload.get()) {
-        Ok(OfStory { story_id }) => Ok(story_correlation_id(&story_id)),
+        Ok(OfStory { story_id }) => Ok(Some(story_correlation_id(&story_id))),
+        Err(_) if !OF_SOM.iter().any(|it| message_type.starts_with(it)) => Ok(None),
         Err(_) => wrong(
             "correlation_id",
             "the payload has no story_id as a string, so give the story's correlation_id or a cause: \
