@@ -26,6 +26,8 @@ use crate::support::{Database, PATIENCE, acme, edifact};
 const QUICK_SEEDS: u64 = 16;
 /// With its end, since a `BEGIN` has `READ COMMITTED`.
 const COMMIT: &str = "COMMIT\0";
+/// An answer is stored with at least so many requests. A fault that is drawn for a later one may find none.
+const FEWEST_REQUESTS: u32 = 4;
 
 #[derive(Debug)]
 struct Scenario {
@@ -129,17 +131,23 @@ async fn run(scenario: &Scenario) -> Vec<String> {
     for (request, answer) in &mut answers {
         request.answer(answer).await;
     }
-    let struck = timeout(PATIENCE, struck)
-        .await
-        .expect("the fault strikes")
-        .unwrap();
-    if scenario.fault.effect == Effect::Silence {
+    let struck = tokio::select! {
+        biased;
+        struck = struck => Some(struck.unwrap()),
+        _ = settled(&url) => None,
+    };
+    let (is_struck, is_at_commit) = (struck.is_some(), struck.is_some_and(|it| it.contains(COMMIT)));
+    assert!(
+        is_struck || scenario.fault.after >= FEWEST_REQUESTS,
+        "the fault has not struck: {scenario:?}"
+    );
+    if is_struck && scenario.fault.effect == Effect::Silence {
         pass_a_minute().await;
     }
 
     let mut violations = Vec::new();
     for ((state, arrivals, receipts), takes) in settled(&url).await.into_iter().zip(&scenario.takes) {
-        let is_right = match (takes, struck.contains(COMMIT)) {
+        let is_right = match (takes, is_at_commit) {
             (true, _) => (&*state, arrivals, receipts) == ("delivered", 1, 1),
             (false, false) => (&*state, arrivals) == ("pending", 0),
             // The relay cannot know whether the 429 is stored, so the message may stay in doubt.
