@@ -74,9 +74,12 @@ def make_bundle(directory: pathlib.Path) -> pathlib.Path:
 def upgrade_by_deploy_up(stack: Stack, bundle: pathlib.Path) -> None:
     words = ["--yes", "--storybus", local.storybus(), "--credentials-file", stack.credentials_file]
     words += [f"--tag={name}={value}" for name, value in TAGS.items()]
+    old = stack.outputs()["ReleaseVersion"]
     output = local.step(local.env(stack.address), "up", stack.name, *words, root=bundle)
-    said = re.search(r"replace its release (.+) with (.+)\. You cannot go back", output)
-    check(said and said[2] == stack.outputs()["ReleaseVersion"], f"no two releases in: {output}")
+    new = stack.outputs()["ReleaseVersion"]
+    # Between releases, the checkout still has the number of the last one.
+    warning = f"replace its release {old} with {new}. You cannot go back"
+    check(old == new or warning in output, f"no two releases in: {output}")
 
 
 def upgrade(stack: Stack, source: Stack, old: pathlib.Path | None, new: pathlib.Path) -> None:
