@@ -25,7 +25,12 @@ SETTINGS = {
 }
 TAGS = {"Cost Center": "Büro Süd", "team": "news"}
 # These hold no data. Every update of the code replaces the versions.
-REPLACEABLE = ["AWS::Lambda::Version", "AWS::ApiGatewayV2::Route", "AWS::CloudWatch::Dashboard"]
+REPLACEABLE = [
+    "AWS::Lambda::Version",
+    "AWS::Lambda::Permission",
+    "AWS::ApiGatewayV2::Route",
+    "AWS::CloudWatch::Dashboard",
+]
 
 
 def command_of(bundle: pathlib.Path, task: str, stack: Stack) -> list[str]:
