@@ -2636,7 +2636,7 @@ Resources:
 Outputs:
   ReleaseVersion:
     Description: The release of storybus that is deployed
-    Value: "0.14.0"
+    Value: "0.15.0"
   BaseUrl:
     Description: What clients call
     Value: !If [HasBaseUrl, !Ref BaseUrl, !If [HasDomain, !Sub "https://${DomainName}/v1/", !Sub "https://${Api}.execute-api.${AWS::Region}.${AWS::URLSuffix}/v1/"]]

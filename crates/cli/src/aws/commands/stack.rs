@@ -43,11 +43,10 @@ impl Stack {
         }
     }
 
-    /// Whether its functions know the hold after a restore: from release 0.15 on, or if it has this program's version.
+    /// Whether its functions know the hold after a restore.
     pub(super) fn can_hold(&self) -> bool {
         let deployed = self.description.outputs.get("ReleaseVersion");
-        let first = minor_release(env!("CARGO_PKG_VERSION")).min(vec![0, 15]);
-        deployed.is_some_and(|deployed| minor_release(deployed) >= first)
+        deployed.is_some_and(|deployed| minor_release(deployed) >= vec![0, 15])
     }
 
     /// The name of one of its functions.
