@@ -70,7 +70,8 @@ def test_a_locked_row_holds_up_only_its_group(vendor):
             db.cursor().execute(f"SELECT 1 FROM storybus_outgoing WHERE id = {row} FOR UPDATE")
         relay = vendor.relay()
         vendor.reaches("delivered", story[0], "other")
-        assert relay.metric("table_locked_rows") == 2 and relay.health()["status"] == "ok"
+        until(lambda: relay.metric("table_locked_rows") == 2)
+        assert relay.health()["status"] == "ok"
         until(lambda: "table_row_locked" in relay.reasons())
         assert relay.log().count("has locked this row") == 2 and len(vendor.partner.booked) == 2
     until(lambda: vendor.counts() == {"delivered": 522}, 300)
@@ -105,6 +106,19 @@ def test_messages_that_the_outbox_has_lost_come_before_later_ones(vendor):
     vendor.partner.respond = lambda key: 200
     until(lambda: vendor.counts() == {"delivered": 3})
     assert vendor.partner.booked == ["first", "second", "third"]
+
+
+def test_a_message_that_cannot_be_read_is_named_and_stops_no_other(vendor):
+    vendor.insert("damaged", "sound", target="unserved")
+    assert vendor.relay("--until-empty").ends() == 0
+    with contextlib.closing(sqlite3.connect(vendor.folder / vendor.outbox)) as db, db:
+        db.execute("PRAGMA ignore_check_constraints = ON")
+        db.execute("UPDATE sender_log SET last_rule = x'ff' WHERE key = 'damaged'")
+    vendor.insert("later")
+    relay = vendor.relay("--until-empty")
+    assert relay.ends() == 0 and vendor.partner.booked == ["later"]
+    warnings = [line for line in relay.log().splitlines() if "gets no result" in line]
+    assert warnings and all("damaged" in line for line in warnings)
 
 
 def test_a_backlog_needs_few_round_trips_and_may_have_large_rows(vendor):

@@ -137,11 +137,20 @@ impl TableReader {
         }
         let with_entry = |row: TableRow| {
             let of_target = entries.get_mut(&text(&row.target));
-            let entry = of_target
-                .and_then(|it| it.remove(&text(&row.key)))
-                .transpose()
-                .ok()?;
-            Some((row, entry))
+            match of_target.and_then(|it| it.remove(&text(&row.key))).transpose() {
+                Ok(entry) => Some((row, entry)),
+                Err(error) => {
+                    tracing::warn!(
+                        row = row.id,
+                        target_name = text(&row.target),
+                        key = text(&row.key),
+                        %error,
+                        "a row of storybus_outgoing gets no result, because its message in the outbox cannot be \
+                         read; correct that message in sender_log"
+                    );
+                    None
+                }
+            }
         };
         Ok(rows.into_iter().filter_map(with_entry).collect())
     }
