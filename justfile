@@ -321,7 +321,7 @@ terraform:
 cdk:
     trap local-aws/down EXIT; local-aws/up && local-aws/drill cdk
 
-# Records what later releases must keep of this one: stored data, commands, routes and the stack; needs libfaketime and PostgreSQL
+# Records what later releases must keep of this one: stored data, commands, routes and the stack; needs libfaketime, PostgreSQL and MariaDB
 record-release VERSION:
     cargo build --no-default-features
     trap local-aws/down EXIT; local-aws/up && python3 tests/compatibility/record.py target/debug/storybus {{ VERSION }}

@@ -20,6 +20,7 @@ sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "tools"))
 import on_machine
 import outboxes
 import stored_kinds
+import vendor_table
 from devtools.program import Bus, Program
 from surface import RELEASES, flags, variables
 
@@ -74,6 +75,7 @@ def record_commands(binary: Path, out: Path) -> None:
         sent = program.attempt(*send, *files, STORYBUS_CREDENTIALS="handover.json")
         assert sent.returncode == 4, sent.stdout + sent.stderr
         shown, edi_files = outboxes.record(program)
+        states, table_files = vendor_table.record(program)
         pages = dict(program.help_pages())
         shared = program.attempt("help", "connection").stdout
         surface = {
@@ -90,9 +92,11 @@ def record_commands(binary: Path, out: Path) -> None:
             "stale": event("stale-snapshot"),
             "answers": answers,
             "outboxes": shown,
+            "table": states,
         }
+        outbox_files = [*folder.glob("outbox.db*"), *edi_files, *table_files]
         with tarfile.open(out / "data.tar.xz", "w:xz") as archive:
-            for path in [folder / "bus", folder / "backup", *folder.glob("outbox.db*"), *edi_files]:
+            for path in [folder / "bus", folder / "backup", *outbox_files]:
                 archive.add(path, path.name)
     for file, content in [("surface.json", surface), ("stored.json", stored)]:
         (out / file).write_text(json.dumps(content, indent=1, ensure_ascii=False) + "\n", "utf-8")
