@@ -228,6 +228,16 @@ def restore_without_rights_to_stages(stack: Stack, backup: str) -> None:
     check(not is_stopped(stack), "the traffic is still stopped")
 
 
+def restore_without_cleaning_up(stack: Stack) -> None:
+    """A failure after the traffic has started does not hide the hold."""
+    saved = stack.aws("dynamodb").create_backup(TableName=f"{stack.name}-bus", BackupName="held")
+    backup = saved["BackupDetails"]["BackupArn"]
+    command = [local.storybus(), "restore-stack", stack.name, "--backup", backup, "--yes"]
+    env = env_without(stack, "sns:ListTopics")
+    done = subprocess.run(command, env=env, capture_output=True, text=True)
+    check(done.returncode and "restores resume" in done.stdout, f"{done.stdout}{done.stderr}")
+
+
 def restore(stack: Stack) -> int:
     too_early = next_second()
     stack.check_bus()
@@ -291,6 +301,7 @@ def restore(stack: Stack) -> int:
     give_up(stack, of_copy, f"admin/tenants/{workspace.id}/restore")
     saved = stack.aws("dynamodb").create_backup(TableName=f"{stack.name}-bus", BackupName="rights")
     restore_without_rights_to_stages(stack, saved["BackupDetails"]["BackupArn"])
+    restore_without_cleaning_up(stack)
     return kills
 
 

@@ -82,7 +82,7 @@ pub(super) async fn run(args: &RestoreStackArgs) -> Result<(), Failure> {
         traffic::warn_of_unlisted_stages(&stack).await?;
         confirm(&question, args.yes)?;
     } else if !traffic::is_stopped(&stack).await? {
-        clean_up(&stack, &all).await?;
+        with_hold_named(&stack, clean_up(&stack, &all).await).await?;
         let backups: Vec<_> = all.iter().map(Restore::copy).collect();
         say(&format!(
             "this restore had ended, so the tables stay as they are. To go back to its state once more, \
@@ -97,7 +97,7 @@ pub(super) async fn run(args: &RestoreStackArgs) -> Result<(), Failure> {
         clean_up(&stack, &all).await
     };
     tokio::select! {
-        restored = restore => restored?,
+        restored = restore => with_hold_named(&stack, restored).await?,
         () = signal => {
             let error = anyhow!("the restore was interrupted, and the traffic may be stopped\n  {TO_DO}");
             return Err(Failure::new(exit::GAVE_UP, error));
@@ -114,6 +114,14 @@ pub(super) async fn run(args: &RestoreStackArgs) -> Result<(), Failure> {
         true => Ok(()),
         false => held::warn_of_direct_readers(&stack).await,
     }
+}
+
+/// After a failure, the traffic may have started again while the bus is held.
+async fn with_hold_named(stack: &Stack, result: Result<(), Failure>) -> Result<(), Failure> {
+    if result.is_err() && matches!(traffic::is_stopped(stack).await, Ok(false)) {
+        drop(held::print_if_held(stack).await);
+    }
+    result
 }
 
 async fn replace_and_start(
@@ -134,8 +142,12 @@ async fn replace_and_start(
 async fn clean_up(stack: &Stack, all: &[Restore<'_>]) -> Result<(), Failure> {
     for restore in all {
         let deleted = restore.delete_copy().await;
-        deleted
-            .with_context(|| format!("the bus runs, but its copy {} is left; delete it", restore.copy()))?;
+        deleted.with_context(|| {
+            format!(
+                "the restore has ended, but its copy {} is left; delete it",
+                restore.copy()
+            )
+        })?;
     }
     if list_orphans(stack).await?.count() > 0 {
         say(&format!(
