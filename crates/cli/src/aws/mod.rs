@@ -126,7 +126,7 @@ unfinished restore, CodeDeploy for a gradual Release, and the policy of a KmsKey
 
 Examples:
   storybus deploy-preflight storybus AlarmEmail=desk@example.org
-  storybus deploy-preflight storybus PullConcurrency=50 Release=Canary10Percent10Minutes
+  storybus deploy-preflight storybus AlarmEmail=none PullConcurrency=50 Release=Canary10Percent10Minutes
 
 Exit codes: 0 no obstacle was found; 1 the deployment would fail; 2 no AWS credentials or region.";
 
