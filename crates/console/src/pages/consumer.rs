@@ -3,6 +3,7 @@
 use askama::Template;
 use storybus_core::domain::refusal::Refusal;
 use storybus_core::ops::admin::ConsumerMembers;
+use storybus_core::ports::queues::RETENTION;
 use storybus_protocol::finding::NextStep;
 use storybus_protocol::health::Problem;
 use storybus_protocol::rights::{ControlQueue, ViewQueue};
@@ -117,7 +118,7 @@ pub(crate) async fn purge(v: &Visit) -> Answer {
         .says(format!("This deletes the {messages} in the queue, and any that arrive before you confirm."))
         .says_if_any(preview.takedowns.warning())
         .says(match preview.replay_from {
-            Some(from) => format!("Dead letters stay. A replay from {} delivers the messages again from the archive.", v.zone.full(&from)),
+            Some(from) => format!("Dead letters stay. A replay from {} delivers the messages again from the archive. Those that a replay or a redrive has queued need an earlier time.", v.zone.full(&from)),
             None => "Dead letters stay. A replay can deliver the messages again from the archive.".to_owned(),
         })
         .says_if_any(preview.unfinished_jobs.first().map(|job| {
@@ -128,8 +129,8 @@ pub(crate) async fn purge(v: &Visit) -> Answer {
     let write = async {
         let purged = v.queue(ControlQueue).await?.purge().await?;
         let done = v.about("consumer").with("done", "purged").with("count", purged);
-        // SQS does not say how old its messages are, so the operator must check this time in the replay's form.
-        let unknown = lasts.then(|| v.now.minus(std::time::Duration::from_hours(24)));
+        // SQS does not say how old its messages are, so the replay covers all that a queue can hold.
+        let unknown = lasts.then(|| v.now.minus(RETENTION));
         let from = preview.replay_from.or(unknown).map(|at| at.to_rfc3339());
         redirect(done.with("purged-from", from.unwrap_or_default()))
     };

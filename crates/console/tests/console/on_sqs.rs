@@ -54,6 +54,22 @@ fn a_message_in_the_minute_after_a_purge_is_not_known_until_it_is_replayed() {
 }
 
 #[test]
+fn the_replay_after_a_purge_reaches_back_for_days() {
+    let world = like_sqs();
+    let room = world.room("desk");
+    world.publish(&room, world.snapshot(&room, "kill"));
+    world.wait(3 * 86_400);
+    // Like SQS, an empty queue does not say how old its messages are.
+    world.settle_all(&room, &room.consumer, None);
+    let cookie = world.sign_in(&world.admin);
+    let form = world.get(&cookie, &room.page("purge"));
+    let result = world.get(&cookie, world.submit(&cookie, &form, &[]).header("location"));
+    world.wait(600);
+    let replay = result.link("Replay the purged snapshots") + "&preview=yes";
+    world.get(&cookie, &replay).says("To deliver 1 message");
+}
+
+#[test]
 fn a_pause_warns_only_of_a_role_that_reads_the_queue() {
     let role = json!("arn:aws:iam::123456789012:role/reader");
     for (world, role, is_warned) in [

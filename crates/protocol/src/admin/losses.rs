@@ -93,7 +93,7 @@ pub struct PurgePreview {
     pub messages: u64,
     /// The kills and spikes among them.
     pub takedowns: Takedowns,
-    /// A replay from this time on delivers them again, but for events that a job had delivered. Absent for an
+    /// A replay from this time on delivers them again, but those of a job may need an earlier time. Absent for an
     /// empty queue, and on AWS.
     #[serde(default, with = "rfc3339::option", skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schemars(with = "Option<Millis>"))]
