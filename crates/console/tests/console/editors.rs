@@ -100,6 +100,30 @@ fn a_story_says_what_it_is_now_and_what_happened() {
 }
 
 #[test]
+fn a_gate_holds_an_asset_whose_id_has_a_prefix() {
+    let world = World::new();
+    let (room, cookie) = (world.room("desk"), world.sign_in(&world.admin));
+    let asset = |id, label| {
+        json!({
+            "asset_id": id, "asset_type": "VIDEO", "status": "READY", "evidential_position": "PRIMARY",
+            "media_refs": [{"source": "tams://store/cam", "label": label}],
+        })
+    };
+    let mut state = active("desk", "BREAKING", "URGENT");
+    state["assets"] = json!([asset("asset:cam", "Harbour camera"), asset("asset:map", "Map")]);
+    state["editorial_gates"] = json!([{
+        "gate_id": "g", "gate_type": "LEGAL_REVIEW", "status": "PENDING",
+        "blocks": [{"kind": "ASSET", "ref": "asset:cam"}],
+    }]);
+    publish(&world, &room, "Strike", state);
+    world
+        .get(&cookie, "story?id=desk")
+        .says("Harbour camera Video Held Ready")
+        .says("Map Video Ready")
+        .says("Holds Harbour camera");
+}
+
+#[test]
 fn a_dead_letter_is_named_first_among_many_consumers_and_behind_the_first_page() {
     let world = World::new();
     let (room, cookie) = (world.room("web"), world.sign_in(&world.admin));

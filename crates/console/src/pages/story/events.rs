@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use serde_json::Value;
-use storybus_protocol::admin::OpenItem;
+use storybus_protocol::admin::{OpenItem, bare_id};
 
 use super::words::{self, entries, text_at};
 use crate::text;
@@ -51,7 +51,7 @@ impl<'a> Cast<'a> {
         }
         Self {
             assets: (entries(snapshot, "assets").iter())
-                .filter_map(|asset| Some((text_at(asset, "/asset_id")?, asset)))
+                .filter_map(|asset| Some((bare_id(text_at(asset, "/asset_id")?), asset)))
                 .collect(),
             links,
             tellings,
@@ -60,7 +60,7 @@ impl<'a> Cast<'a> {
 
     /// The name of an asset, or its id if the last snapshot does not have it.
     fn asset(&self, id: &str) -> String {
-        (self.assets.get(id)).map_or_else(|| text::cut(id, 80), |asset| words::name(asset))
+        (self.assets.get(bare_id(id))).map_or_else(|| text::cut(id, 80), |asset| words::name(asset))
     }
 
     /// The names of a link's asset and destination.

@@ -4,7 +4,7 @@ use std::collections::HashSet;
 
 use serde_json::Value;
 use storybus_core::domain::time::Millis;
-use storybus_protocol::admin::{OpenItem, OpenItemsGap, OpenKind, StoryStatus};
+use storybus_protocol::admin::{OpenItem, OpenItemsGap, OpenKind, StoryStatus, bare_id};
 
 use super::decisions::AuditDecision;
 use super::events::Cast;
@@ -73,7 +73,7 @@ impl<'a> Blocked<'a> {
     fn of(story_id: &str, status: &'a StoryStatus, cast: &'a Cast<'a>) -> Self {
         let ids = || status.open.iter().flat_map(|item| &item.blocks);
         Self {
-            assets: ids().flat_map(|id| cast.lineage(id)).collect(),
+            assets: ids().flat_map(|id| cast.lineage(id)).map(bare_id).collect(),
             may_be_all: ids().any(|id| is_story(id, story_id))
                 || status.open.iter().any(|item| item.blocks_more),
         }
@@ -87,7 +87,7 @@ fn is_story(id: &str, story_id: &str) -> bool {
 fn asset(asset: &Value, decisions: &[AuditDecision], blocked: &Blocked<'_>, cast: &Cast<'_>) -> Item {
     let at = |pointer| text_at(asset, pointer);
     let id = at("/asset_id");
-    let is_held = id.is_some_and(|id| blocked.assets.contains(id));
+    let is_held = id.is_some_and(|id| blocked.assets.contains(bare_id(id)));
     let own = decisions
         .iter()
         .filter(|it| id.is_some_and(|id| it.concerns(id, cast)))
