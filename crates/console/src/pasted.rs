@@ -1,6 +1,6 @@
 //! Ids as people paste them from a chat, a log or a mail.
 
-const QUOTES: [char; 14] = [
+pub(crate) const QUOTES: [char; 14] = [
     '"', '\'', '`', '“', '”', '„', '‘', '’', '‚', '«', '»', '‹', '›', '\u{200B}',
 ];
 const PUNCTUATION: [char; 6] = [',', ';', '.', ':', '!', '?'];

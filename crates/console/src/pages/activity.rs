@@ -119,6 +119,8 @@ pub(crate) async fn list(v: &Visit) -> Answer {
     if let Some(id) = filter
         .id
         .filter(|_| table.entries.is_empty() && v.cursor().is_none())
+        // Older entries may have the id as it was typed, such as one that ends with a bracket.
+        && (table.next.is_none() || id.starts_with(pasted::QUOTES))
         && let Some(unquoted) = pasted::readings(id).get(1)
     {
         return redirect(v.here().id(unquoted));

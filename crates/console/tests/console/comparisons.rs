@@ -157,6 +157,21 @@ fn an_id_is_tried_as_typed_and_then_without_its_quotes() {
 }
 
 #[test]
+fn a_search_goes_on_with_an_id_that_ends_with_a_bracket() {
+    let desk = Desk::new();
+    let mut event = desk.world.snapshot(&desk.room, "");
+    (event["message_type"], event["payload"]) = (json!("com.example.note"), json!({}));
+    desk.publish(json!({"story_id": "vote (live)"}));
+    for number in 0..10_000 {
+        event["message_id"] = json!(format!("0199a1c4-7a2e-7b31-9c66-{number:012}"));
+        desk.world.publish(&desk.room, event.clone());
+    }
+    let first = desk.get(&format!("activity?{}", encoded(&[("id", "vote (live)")])));
+    let older = desk.get(&first.says("Continue with older ones").link("Older messages"));
+    assert!(!older.text().contains("Nothing matches"), "{}", older.text());
+}
+
+#[test]
 fn a_correlation_id_leads_to_its_story_after_many_events() {
     let desk = Desk::new();
     desk.publish(json!({}));
