@@ -25,12 +25,7 @@ def stop(relay):
 def test_a_second_outbox_is_refused_and_a_second_relay_of_the_same_takes_over(vendor, tmp_path):
     first = hold_back(vendor, "held")
     stranger, twin = vendor.relay(outbox="other.db"), vendor.relay().becomes("standby")
-    (folder := tmp_path / "sport").mkdir()
-    with contextlib.closing(Vendor(vendor.server, folder)) as neighbour:
-        neighbour.insert("sport")
-        neighbour.relay()
-        neighbour.reaches("delivered", "sport")
-    assert "table" in stranger.reasons() and twin.health()["status"] == "ok"
+    until(lambda: "table" in stranger.reasons() and twin.health()["status"] == "ok")
     # The owner keeps the table when its relay has to connect again.
     for (session,) in vendor.sql(
         "SELECT id FROM information_schema.processlist WHERE db = DATABASE()"
@@ -38,6 +33,11 @@ def test_a_second_outbox_is_refused_and_a_second_relay_of_the_same_takes_over(ve
     ):
         vendor.sql(f"KILL {session}")
     assert stranger.ends() == 2 and "another outbox" in stranger.log()
+    (folder := tmp_path / "sport").mkdir()
+    with contextlib.closing(Vendor(vendor.server, folder)) as neighbour:
+        neighbour.insert("sport")
+        neighbour.relay()
+        neighbour.reaches("delivered", "sport")
     stop(first)
     vendor.partner.respond = lambda key: 200
     vendor.insert("later")

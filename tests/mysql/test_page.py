@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import subprocess
 import uuid
 from concurrent.futures import ThreadPoolExecutor
@@ -33,7 +34,8 @@ def test_the_way_from_an_empty_database_to_a_first_story(vendor, bus):
         text=True,
         timeout=120,
     )
-    assert "1\tdelivered\t202" in printed and "story.context" in printed
+    # 200 is the answer to a retry.
+    assert re.search("1\tdelivered\t20[02]", printed) and "story.context" in printed
 
 
 @pytest.fixture(params=["PDO", "mysql", "mariadb"])

@@ -68,7 +68,8 @@ class PostgresOutbox:
 
     def _create(self, name, template):
         others = (
-            f"SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datname = '{template}'"
+            "SELECT pg_terminate_backend(pid, 90000) FROM pg_stat_activity"
+            f" WHERE datname IN ('{template}', '{name}')"
         )
         drop = f"DROP DATABASE IF EXISTS {name} WITH (FORCE)"
         statements = ["-c", others, "-c", drop, "-c", f"CREATE DATABASE {name} TEMPLATE {template}"]
@@ -163,6 +164,7 @@ def remember(vendor):
 def settle(vendor, causes):
     """Does what the partner's books say with each parked message. True when no row is left."""
     listed = vendor.operate("list", "--state=parked", "--json")
+    vendor.partner.catch_up()
     for entry in json.loads(listed)["messages"]:
         key = entry["key"]
         causes.add(entry["cause"])

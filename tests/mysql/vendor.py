@@ -5,6 +5,7 @@ import http.server
 import json
 import os
 import re
+import socket
 import subprocess
 import threading
 import time
@@ -55,6 +56,7 @@ class Partner(http.server.ThreadingHTTPServer):
     def __init__(self):
         partner, self.booked, self.bodies = self, [], {}
         self.respond, self.closed = lambda key: 200, threading.Event()
+        self.unfinished = set()
 
         class Handler(http.server.BaseHTTPRequestHandler):
             def do_POST(self):
@@ -76,6 +78,22 @@ class Partner(http.server.ThreadingHTTPServer):
 
         super().__init__(("127.0.0.1", 0), Handler)
         threading.Thread(target=self.serve_forever, daemon=True).start()
+
+    def process_request(self, request, address):
+        self.unfinished.add(request)
+        super().process_request(request, address)
+
+    def shutdown_request(self, request):
+        super().shutdown_request(request)
+        self.unfinished.discard(request)
+
+    def catch_up(self):
+        """Waits until all earlier requests are in the books. Connections are accepted in order."""
+        with socket.create_connection(self.server_address) as probe:
+            probe.shutdown(socket.SHUT_WR)
+            probe.recv(1)
+        earlier = self.unfinished.copy()
+        until(lambda: not earlier & self.unfinished)
 
     def handle_error(self, *_):
         """A killed relay cuts its requests."""
@@ -168,7 +186,8 @@ class Vendor:
         return row
 
     def reaches(self, state, *keys):
-        until(lambda: all(self.row(key) == (state,) for key in keys))
+        # Some results wait for a sweep, whose rest is ten times as long as the last one took.
+        until(lambda: all(self.row(key) == (state,) for key in keys), 300)
 
     def counts(self):
         return dict(self.sql("SELECT state, COUNT(*) FROM storybus_outgoing GROUP BY state"))

@@ -47,7 +47,7 @@ class MySqlServer:
         if (done := subprocess.run(create, capture_output=True, text=True)).returncode:
             sys.exit(f"{program} cannot create its files:\n{done.stdout}{done.stderr}")
         self._command = [str(program), *common, "--bind-address=127.0.0.1", f"--port={self.port}"]
-        self._command += [f"--socket={folder}/socket", *options]
+        self._command += [f"--socket={folder}/socket", f"--connect-timeout={PATIENCE}", *options]
         self.start()
 
     @property

@@ -129,7 +129,9 @@ def fail_a2(message):
     assert label(message) != "a2"
 
 
-def test_in_lambda_a_failure_deletes_the_handled_messages_and_raises(sqs):
+def test_in_lambda_a_failure_deletes_the_handled_messages_and_raises(sqs, monkeypatch):
+    # A busy machine can exceed the time that a deletion has.
+    monkeypatch.setattr("storybus_client._sqs_deletion._LONGEST_SECONDS", 50)
     sqs.answers.set()
     assert returned(fail_a2, B) == sqs.deleted == []
     with pytest.raises(UnhandledMessages, match="2 of 5"):

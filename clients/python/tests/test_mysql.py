@@ -115,10 +115,19 @@ def test_copies_on_several_connections_have_one_effect(mysql):
     def connect():
         return connect_mysql(mysql)
 
+    def handle(message):
+        while True:
+            try:
+                return inbox.handle(connect, message, enqueue)
+            except pymysql.OperationalError as error:
+                # Two copies that wait for an outdated third one deadlock.
+                if error.args[0] != 1213:
+                    raise
+
     inbox.create_table(connect)
     messages = [story(sequence_number=number) for number in range(1, 6)] * 4
     with ThreadPoolExecutor(8) as threads:
-        handled = sum(threads.map(lambda it: inbox.handle(connect, it, enqueue), messages))
+        handled = sum(threads.map(handle, messages))
     payloads = outside(mysql, "SELECT payload FROM storybus_outgoing ORDER BY id")
     numbers = [Message(it).story["sequence_number"] for [it] in payloads]
     assert numbers == sorted(set(numbers)) and numbers[-1] == 5 and handled == len(numbers)

@@ -84,8 +84,11 @@ test("in Lambda, a failure deletes the handled messages and throws", async (t) =
   });
   const invoke = (handler) => sqsHandler(handler, { logger })({ Records });
   assert.deepEqual([await invoke(() => {}), deleted], [{ batchItemFailures: [] }, []]);
+  // A busy machine can exceed the time that a deletion has.
+  const limit = t.mock.method(AbortSignal, "timeout", () => new AbortController().signal);
   await assert.rejects(invoke(failA2), { name: "UnhandledMessagesError", message: /2 of 5/ });
   assert.deepEqual(deleted, ["a1", "b1", "b2"]);
+  limit.mock.restore();
   answers = false;
   await assert.rejects(invoke(failA2), { name: "UnhandledMessagesError" });
 });

@@ -126,6 +126,8 @@ async fn an_intake_does_not_need_the_lock_of_the_relays() {
     let database = Database::new(Some(storybus_testpg::database().await)).await;
     let mut relay = Session::open(&database.outbox).await.unwrap();
     relay.begin().await.unwrap();
+    let stay = "SET LOCAL idle_in_transaction_session_timeout = 0";
+    relay.transaction().script("", stay).await.unwrap();
     let batch = messages("acme", &[order(1, 1, "9"), order(2, 2, "9")]);
     let enqueued = timeout(
         PATIENCE,
@@ -133,7 +135,6 @@ async fn an_intake_does_not_need_the_lock_of_the_relays() {
     )
     .await;
     assert_eq!(enqueued.unwrap().map(|all| all.len()), Ok(2));
-    // The server would have ended this transaction if the intake had waited for it.
     relay.commit().await.unwrap();
 }
 

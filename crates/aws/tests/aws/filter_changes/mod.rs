@@ -61,7 +61,9 @@ fn queue(consumer: &str) -> QueueKey {
 
 impl Newsroom {
     async fn new() -> Self {
-        let (aws, clock) = (engine::deployment().await, FakeClock::at(wall::now()));
+        // A publish pauses before it repeats a call that was slow.
+        let (aws, clock) = (engine::deployment().await, FakeClock::automatic());
+        clock.set(wall::now());
         let time = Arc::new(wall::Wall(clock.clone()));
         let mut ports = aws.ports(time, engine::random(), Arc::new(PlainHasher));
         ports.capabilities.purge_lasts = purged::PURGE_LASTS;

@@ -233,7 +233,7 @@ fn a_kill_behind_many_large_letters_is_not_deleted_in_silence() {
             message["payload"]["story_type"] = json!("KILLED");
             message["payload"].as_object_mut().unwrap().remove("lifecycle");
         }
-        assert_eq!(producer.publish(&message).status, 202);
+        assert_eq!(producer.publish_with_retries(&message).status, 202);
     }
     done(&home, &["pull", "--max", "100", "--reject", "too long"]);
     let delete = ["dead-letters", "delete", "demo consumer", "--all", "--yes"];

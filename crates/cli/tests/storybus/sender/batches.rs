@@ -225,7 +225,7 @@ fn the_outbox_doubts_a_batch_only_if_the_bus_may_have_it() {
 fn indented_files_keep_their_bytes_and_the_order_of_each_story() {
     let (home, bus) = with_bus(&["--demo"]);
     // The retry of the second request must hold up its own story, and no other.
-    let proxy = Proxy::scripted(bus.address(), &[Fate::Passed, Fate::Busy], Fate::Passed);
+    let proxy = Proxy::scripted(bus.address(), &[Fate::Passed, Fate::Busy], Fate::Held);
     let (envelopes, mut publish) = (day(12, 4), command(&home, "publish"));
     let texts = Vec::from_iter(envelopes.iter().map(|envelope| format!("{envelope:#}")));
     for (number, text) in texts.iter().enumerate() {
@@ -233,7 +233,14 @@ fn indented_files_keep_their_bytes_and_the_order_of_each_story() {
         std::fs::write(home.path(&name), text).unwrap();
         publish.arg(name);
     }
-    let (code, out, err) = told(&publish.args(["--url", &proxy.url]).output().unwrap());
+    publish.args(["--url", &proxy.url]);
+    let running = std::thread::spawn(move || told(&publish.output().unwrap()));
+    crate::bus::wait_for("request of another story during the retry", || {
+        let bodies = proxy.bodies();
+        bodies.iter().skip(2).any(|body| *body != bodies[1]).then_some(())
+    });
+    proxy.let_go();
+    let (code, out, err) = running.join().unwrap();
     assert_eq!(code, 0, "{out}{err}");
     let printed = out.lines().map(|line| line.split_whitespace().nth(1).unwrap());
     assert!(printed.eq(envelopes.iter().map(id)), "{out}");
@@ -242,10 +249,6 @@ fn indented_files_keep_their_bytes_and_the_order_of_each_story() {
         bodies
             .iter()
             .all(|body| texts.iter().any(|text| text.as_bytes() == &body[..]))
-    );
-    assert_ne!(
-        bodies[2], bodies[1],
-        "the other stories have waited for the retry"
     );
     assert_once_and_in_order(&consumed(&home, &bus), &envelopes);
 }

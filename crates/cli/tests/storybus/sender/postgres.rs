@@ -235,12 +235,12 @@ fn another_machine_gets_the_password_only_over_tls_unless_told_otherwise() {
         ("127.1", "", None, true),
         ("127.1", "", Some("misspelt"), true),
         ("127.1", "", Some("prefer"), false),
-        ("127.1", "?sslmode=prefer", None, false),
+        ("127.1", "&sslmode=prefer", None, false),
         ("127.0.0.1", "", None, false),
     ] {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let port = listener.local_addr().unwrap().port();
-        let address = format!("postgres://relay@{host}:{port}/desk{query}");
+        let address = format!("postgres://relay@{host}:{port}/desk?connect_timeout=120{query}");
         let mut command = bare(&home, &["outbox", "list", "--outbox", &address]);
         command.envs(variable.map(|it| ("PGSSLMODE", it)));
         let mut program = Running::start(&home, command);

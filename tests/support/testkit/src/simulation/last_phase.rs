@@ -191,6 +191,10 @@ impl Newsroom {
         self.clock.advance(LAG);
         let heads = (self.stores.archive).heads(&self.queue.workspace, HeadQuery::Newest(None), 100_000);
         let heads = heads.await.unwrap();
+        // An emulator dates its messages by the real time.
+        if let Some(newest) = heads.first() {
+            self.clock.set(newest.published_at.plus(LAG));
+        }
         let sent = &self.script.lock().unwrap().sent;
         Vec::from_iter(
             heads

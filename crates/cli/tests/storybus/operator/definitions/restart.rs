@@ -4,12 +4,17 @@ use serde_json::Value;
 use storybus_testkit::SeededRandom;
 
 use super::{done, json, save, serve, text};
-use crate::bus::{Bus, Home};
+use crate::bus::{Bus, Home, wait_for};
 use crate::client::{Client, snapshot};
 use crate::sender::bare;
 use crate::verbs::told;
 
 const SEEDS: u64 = 6;
+
+/// A bus answers before it has written its log.
+fn logged(home: &Home, text: &str) {
+    wait_for(text, || home.read("err").contains(text).then_some(()));
+}
 const RESTARTS: u32 = 2;
 const LEFT_ALONE: &str = "a change that was made on the bus stays";
 
@@ -256,7 +261,7 @@ fn a_deleted_workspace_stays_deleted_when_its_clients_are_edited() {
     );
     let _bus = serve(&home, &["--definitions", &file]);
     assert_eq!(json(&home, &["workspaces", "list"])["tenants"], json!([]));
-    assert!(home.read("err").contains("its workspace was deleted on the bus"));
+    logged(&home, "its workspace was deleted on the bus");
 }
 
 #[test]
@@ -334,7 +339,7 @@ fn a_start_and_apply_keep_snapshot_days_when_their_line_is_removed() {
     save(&home, FILE);
     let _bus = serve(&home, &["--definitions", &file]);
     assert_eq!(days(), 365);
-    assert!(home.read("err").contains("Add `snapshot_days = 365`"));
+    logged(&home, "Add `snapshot_days = 365`");
     done(&home, &["apply", &file]);
     assert_eq!(days(), 365);
 }
@@ -351,9 +356,6 @@ fn a_record_that_cannot_be_used_stops_no_start_and_undoes_nothing() {
     std::fs::create_dir(&record).unwrap();
     let _bus = serve(&home, &["--definitions", &file]);
     assert_eq!(names(&home, "consumers"), [] as [&str; 0]);
-    let log = home.read("err");
-    assert!(
-        log.contains("cannot be read") && log.contains("cannot record"),
-        "{log}"
-    );
+    logged(&home, "cannot be read");
+    logged(&home, "cannot record");
 }
