@@ -113,7 +113,7 @@ def test_a_message_that_cannot_be_read_is_named_and_stops_no_other(vendor):
     assert vendor.relay("--until-empty").ends() == 0
     with contextlib.closing(sqlite3.connect(vendor.folder / vendor.outbox)) as db, db:
         db.execute("PRAGMA ignore_check_constraints = ON")
-        db.execute("UPDATE sender_log SET last_rule = x'ff' WHERE key = 'damaged'")
+        db.execute("UPDATE sender_log SET state = 'odd' WHERE key = 'damaged'")
     vendor.insert("later")
     relay = vendor.relay("--until-empty")
     assert relay.ends() == 0 and vendor.partner.booked == ["later"]

@@ -157,7 +157,7 @@ fn an_id_is_tried_as_typed_and_then_without_its_quotes() {
 }
 
 #[test]
-#[ignore = "it publishes more messages than one search reads; `just test-long` runs it"]
+#[ignore = "long: just test-long"]
 fn a_search_goes_on_with_an_id_that_ends_with_a_bracket() {
     let desk = Desk::new();
     let mut event = desk.world.snapshot(&desk.room, "");
