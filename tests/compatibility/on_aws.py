@@ -74,6 +74,10 @@ class EmulatedStack:
         backup = self.stack.aws("dynamodb").create_backup(TableName=table, BackupName=table)
         arn = backup["BackupDetails"]["BackupArn"]
         self.stack.storybus("restore-stack", "--backup", arn, "--resume", "--yes")
+        # For 17 minutes after the sweep has applied the consumers' settings, the archiver sends
+        # copies. SQS would drop those, but a recording lacks its memory of the first ones.
+        self.stack.sweep()
+        self.pass_time(1200)
 
     def interrupt(self, room: Newsroom, message: str) -> None:
         """SNS does not answer until the function's time is over."""

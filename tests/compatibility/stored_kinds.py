@@ -18,7 +18,6 @@ CRATES = Path(__file__).resolve().parents[2] / "crates"
 LEFT_OUT = {
     "key CLOSING": "exists only while a stack is deleted",
     "key PENDING": "exists only during a change of queues, or until a sweep ends a failed one",
-    "key SETTLING": "new since the last recording; each new consumer writes one",
     "key copies": "exists only while the archiver is behind a story's newest snapshot",
     "table damaged_message": "only `repair` fills it, from a damaged database",
     "memo expired-dead-letters/{consumer}": "a number that is shown for one day",
@@ -28,7 +27,6 @@ LEFT_OUT = {
     "memo push-seat/{group}/{seat}": "a lock without a value",
     "memo push-turn/{consumer}": "a lock without a value",
     "memo sqs-received/{consumer}/{handle}": "a time that is kept for five minutes",
-    "memo story-index-4/{workspace}/{digest:x}/{begun_at}/{epoch}": "new since the last recording",
 }
 
 
