@@ -132,7 +132,8 @@ def test_an_order_is_refused_only_with_its_whole_content(hub, peer, outbox):
 
 
 def test_a_plain_migration_updates_the_edi_tables_only_if_they_exist(hub, postgres):
-    hub.outbox, index = postgres, "SELECT 1 FROM pg_indexes WHERE indexname = 'edi_references_recipient'"
+    hub.outbox = postgres
+    index = "SELECT 1 FROM pg_indexes WHERE indexname = 'edi_references_recipient'"
     hub.run("outbox migrate")
     assert not hub.sql(index)
     hub.run("outbox migrate --edi")
