@@ -45,12 +45,12 @@ mutants +FILES:
 nightly *JOBS:
     .ci/nightly {{ JOBS }}
 
-# The web console in Chromium, on one machine; needs Node.js 20
+# The web console in Chromium, on one machine; needs Node.js 26
 test-console *FILES:
     cargo build --no-default-features
     tests/console/run target/debug/storybus {{ FILES }}
 
-# Single sign-on against Keycloak, in Chromium; needs Maven, and Java 21 or later in JAVA_HOME
+# Single sign-on against Keycloak, in Chromium; needs Maven, and Java 25 in JAVA_HOME
 test-keycloak VERSION="26.7.3":
     mvn --quiet dependency:copy -Dartifact=org.keycloak:keycloak-quarkus-dist:{{ VERSION }}:tar.gz -DoutputDirectory=target/keycloak
     tar -xzf target/keycloak/keycloak-quarkus-dist-{{ VERSION }}.tar.gz -C target/keycloak
@@ -67,7 +67,7 @@ bench-console:
 # Writes the locks of the tools anew, after a change of tools/pyproject.toml or tools/package.json; needs uv
 lock-tools:
     cd tools && npm install --package-lock-only --ignore-scripts --omit-lockfile-registry-resolved
-    cd tools && uv pip compile --quiet --universal --python-version 3.10 --no-header --no-annotate \
+    cd tools && uv pip compile --quiet --universal --python-version 3.14 --no-header --no-annotate \
       $(sed -n 's/^\([a-z0-9_-]*\) = .*/--group \1/p' pyproject.toml) --output-file constraints.txt
 
 # Type-checks the Rust client for Windows and macOS, and the program for macOS; needs micromamba
@@ -139,7 +139,7 @@ libraries: (ci "program")
     cargo test --no-default-features --test bus ten_times -- --ignored
     LOOP_SEEDS=1-2000 cargo test --no-default-features --test bus loop_simulation
 
-# The Java of docs/java-dotnet.md, and its traps; needs Java 17, Maven and PostgreSQL
+# The Java of docs/java-dotnet.md, and its traps; needs Java 25, Maven and PostgreSQL
 test-java: (ci "program")
     clients/check-java target/quick/storybus
 
@@ -172,7 +172,7 @@ edi-interop INVOICES="1000": (ci "program")
 spool-long SEEDS="96": (ci "program")
     STORYBUS_SEEDS={{ SEEDS }} .ci/edi-interop target/quick/storybus -o 'python_files=test_spool_kills.py slow_spool.py'
 
-# Payments to five public implementations of Idempotency-Key, with the guide's settings; needs Node.js and Go 1.24
+# Payments to five public implementations of Idempotency-Key, with the guide's settings; needs Node.js and Go 1.27
 rest-interop *ARGS:
     cargo build --no-default-features
     tests/rest-interop/run target/debug/storybus {{ ARGS }}
@@ -196,7 +196,7 @@ as4-interop INVOICES="300":
     cargo build --manifest-path crates/edi/tests/interop/asx/Cargo.toml --target-dir target/asx
     STORYBUS_INVOICES={{ INVOICES }} STORYBUS_ASX_PEER=$PWD/target/asx/debug/asx-peer .ci/edi-interop target/debug/storybus -k as4_
 
-# EDIFACT and XML invoices to and from OpenAS2 and phase4, with cuts, kills, proxies, a rate limit, and a control that must show copies; needs Java 17, Maven, nginx and Varnish. OPENAS2 adds an installed one
+# EDIFACT and XML invoices to and from OpenAS2 and phase4, with cuts, kills, proxies, a rate limit, and a control that must show copies; needs Java 25, Maven, nginx and Varnish. OPENAS2 adds an installed one
 edi-gateways OPENAS2="" INVOICES="300":
     cargo build --no-default-features
     STORYBUS_OPENAS2={{ quote(OPENAS2) }} STORYBUS_INVOICES={{ INVOICES }} .ci/edi-gateways target/debug/storybus
@@ -317,7 +317,7 @@ local-aws-upgrade COMMIT=released:
 terraform:
     trap local-aws/down EXIT; local-aws/up && local-aws/drill terraform
 
-# The bundle's example for CDK, on the emulator; needs Node.js 20
+# The bundle's example for CDK, on the emulator; needs Node.js 26
 cdk:
     trap local-aws/down EXIT; local-aws/up && local-aws/drill cdk
 

@@ -50,7 +50,7 @@ def measure(program: str, bus: int, logins: dict[str, Any], end: str, count: int
     with subprocess.Popen(words, env=env, stdout=subprocess.PIPE) as command:
         for lines, _ in enumerate(command.stdout or [], 1):
             if lines % SAMPLE_EVERY == 1 and lines < count - SAMPLE_EVERY:
-                peaks = list(map(max, peaks, map(megabytes, (command.pid, bus))))
+                peaks = list(map(max, peaks, map(megabytes, (command.pid, bus)), strict=True))
     if lines != count:
         sys.exit(f"the list has {lines} of {count} messages")
     return [time.monotonic() - begun, *peaks]

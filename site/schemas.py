@@ -206,7 +206,7 @@ def in_order(new: Any, old: Any) -> Any:
     if type(new) is not type(old) or not isinstance(new, dict | list):
         return new
     if not all(isinstance(entry, str) for entry in new):
-        return [*map(in_order, new, old), *new[len(old) :]]
+        return [*map(in_order, new, old, strict=False), *new[len(old) :]]
     keys = [key for key in dict.fromkeys([*old, *new]) if key in new]
     return keys if isinstance(new, list) else {k: in_order(new[k], old.get(k)) for k in keys}
 

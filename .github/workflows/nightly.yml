@@ -25,7 +25,7 @@ jobs:
     runs-on: macos-15
     timeout-minutes: 90
     env:
-      RUSTUP_TOOLCHAIN: "1.95" # rust-version of Cargo.toml
+      RUSTUP_TOOLCHAIN: "1.100" # rust-version of Cargo.toml
     steps:
       - uses: actions/checkout@v5
         with: {persist-credentials: false}
@@ -52,7 +52,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 300
     container:
-      image: rust:1.95-bookworm # rust-version of Cargo.toml
+      image: rust:1.100-bookworm # rust-version of Cargo.toml
       # In `slow-steps`, buildah builds an image.
       options: --init ${{ matrix.recipe == 'slow-steps' && '--privileged' || '' }}
     env:

@@ -10,7 +10,7 @@ permissions:
   contents: read
 
 env:
-  RUSTUP_TOOLCHAIN: "1.95" # rust-version of Cargo.toml
+  RUSTUP_TOOLCHAIN: "1.100" # rust-version of Cargo.toml
 
 jobs:
   build:
@@ -36,7 +36,7 @@ jobs:
       - uses: actions/checkout@v5
         with: {persist-credentials: false}
       - uses: actions/setup-python@v6
-        with: {python-version: "3.11"}
+        with: {python-version-file: .python-version}
       - if: endsWith(matrix.target, 'musl')
         run: sudo apt-get update && sudo apt-get install --yes musl-tools buildah
       - run: rustup toolchain install --profile minimal "$RUSTUP_TOOLCHAIN" && rustup target add "$TARGET"
@@ -91,7 +91,7 @@ jobs:
       - uses: actions/checkout@v5
         with: {persist-credentials: false}
       - uses: actions/setup-python@v6
-        with: {python-version: "3.11"}
+        with: {python-version-file: .python-version}
       - run: pip install -r deploy/requirements-sam.txt -r deploy/requirements-build.txt
       - run: rustup toolchain install --profile minimal "$RUSTUP_TOOLCHAIN"
       - run: STORYBUS_BUILD_PROFILE=lambda-bundle deploy/build && cargo build --locked --package storybus-cli

@@ -37,7 +37,7 @@ jobs:
     timeout-minutes: 120
     container:
       # rust-version of Cargo.toml: the oldest Rust must work, and a newer one brings new lints.
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       # The tests of a full disk mount a tmpfs, and buildah builds an image.
       options: --init --privileged
     env:

@@ -20,7 +20,7 @@ concurrency:
   cancel-in-progress: false
 
 env:
-  RUSTUP_TOOLCHAIN: "1.95" # rust-version of Cargo.toml
+  RUSTUP_TOOLCHAIN: "1.100" # rust-version of Cargo.toml
   SAM_CLI_TELEMETRY: "0"
 
 jobs:
@@ -39,7 +39,7 @@ jobs:
       - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
         with: {persist-credentials: false}
       - uses: actions/setup-python@ece7cb06caefa5fff74198d8649806c4678c61a1 # v6.3.0
-        with: {python-version: "3.11"}
+        with: {python-version-file: .python-version}
       - run: pip install -r local-aws/requirements-sam.txt -r deploy/requirements-build.txt
       - run: rustup toolchain install --profile minimal "$RUSTUP_TOOLCHAIN"
       - run: STORYBUS_BUILD_PROFILE=lambda-bundle deploy/build
@@ -65,7 +65,7 @@ jobs:
       - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
         with: {persist-credentials: false}
       - uses: actions/setup-python@ece7cb06caefa5fff74198d8649806c4678c61a1 # v6.3.0
-        with: {python-version: "3.11"}
+        with: {python-version-file: .python-version}
       - run: pip install -r local-aws/requirements-sam.txt
       - uses: actions/download-artifact@37930b1c2abaa49bbe596cd826c3c89aef350131 # v7.0.0
         with: {name: build}
@@ -94,7 +94,7 @@ jobs:
       - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
         with: {persist-credentials: false}
       - uses: actions/setup-python@ece7cb06caefa5fff74198d8649806c4678c61a1 # v6.3.0
-        with: {python-version: "3.11"}
+        with: {python-version-file: .python-version}
       - run: pip install -r local-aws/requirements-sam.txt
       - uses: actions/download-artifact@37930b1c2abaa49bbe596cd826c3c89aef350131 # v7.0.0
         with: {name: build}

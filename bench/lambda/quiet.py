@@ -47,7 +47,7 @@ class Job:
         return statistics.median_low(in_sequence(call.steps) for call in self.calls[situation])
 
 
-def life(job: Job, proxy: TlsProxy) -> Generator[int, None, None]:
+def life(job: Job, proxy: TlsProxy) -> Generator[int]:
     """Takes one instance through all situations, and yields the seconds of each pause."""
     with start_instance(job.command, job.env, proxy) as instance:
         for situation, pause in [(COLD, 0), *LATER]:
@@ -60,7 +60,7 @@ def life(job: Job, proxy: TlsProxy) -> Generator[int, None, None]:
             job.calls.setdefault(situation, []).append(call)
 
 
-def take_turns(lives: list[Generator[int, None, None]]) -> None:
+def take_turns(lives: list[Generator[int]]) -> None:
     """Continues an instance whose pause is over, or else starts the next one."""
     paused: list[tuple[float, int]] = []
     unstarted = list(range(len(lives)))

@@ -97,14 +97,3 @@ def dynamodb(root: Path) -> Iterator[str]:
         if not (address := emulator.stdout and emulator.stdout.readline().strip()):
             raise Failed("the emulator of AWS did not start")
         yield address
-
-
-def oldest_python() -> str:
-    """Python 3.10 if it is installed, also by pyenv, or else this one."""
-    of_pyenv = sorted(Path.home().glob(".pyenv/versions/3.10.*/bin/python3.10"))
-    for candidate in [*map(str, of_pyenv), "python3.10"]:
-        with contextlib.suppress(Failed, OSError):
-            return run(
-                [candidate, "-c", "import sys, ensurepip; print(sys.executable)"], Path.cwd()
-            ).strip()
-    return sys.executable

@@ -1,6 +1,7 @@
 // Compiles to ES modules and to CommonJS. The `exports` of package.json give a program that uses
 // both `import` and `require` one copy of each class, so that `instanceof` works: bundlers and
-// present versions of Node.js get the ES modules, and older ones a wrapper around CommonJS.
+// Node.js get the ES modules. Where `require` cannot load those, as in Jest, `import` gets a wrapper
+// around CommonJS.
 import { execSync } from "node:child_process";
 import { existsSync, rmSync, writeFileSync } from "node:fs";
 import { createRequire } from "node:module";

@@ -1,7 +1,5 @@
 """Builds the functions and the program storybus, or finds them built."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import pathlib

@@ -2,8 +2,8 @@
 
 import contextlib
 import dataclasses
-import importlib
 import shlex
+import tomllib
 
 from .release import minor_release
 from .stack import EMPTY, Stack
@@ -23,8 +23,7 @@ LEAVES_NOTHING = {
 
 
 def sandbox_parameters() -> dict[str, str]:
-    # SAM CLI brings this reader, and Python 3.10 has none.
-    settings = importlib.import_module("tomlkit").parse((ROOT / "samconfig.toml").read_text())
+    settings = tomllib.loads((ROOT / "samconfig.toml").read_text())
     overrides = settings["sandbox"]["deploy"]["parameters"]["parameter_overrides"]
     return dict(word.split("=", 1) for word in shlex.split(overrides)) | LEAVES_NOTHING
 

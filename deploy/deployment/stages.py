@@ -70,7 +70,7 @@ class VendorStage:
     stack: Stack
 
     @classmethod
-    def of(cls, bus: Stack, name: str) -> "VendorStage":
+    def of(cls, bus: Stack, name: str) -> VendorStage:
         """The stage may not exist yet."""
         check_name(name)
         api_of(bus)

@@ -1,10 +1,9 @@
 """Installs the tools of a deployment into a virtual environment. It needs none of them itself."""
 
-from __future__ import annotations
-
 import importlib.metadata
 import os
 import pathlib
+import shutil
 import subprocess
 import sys
 import sysconfig
@@ -14,7 +13,7 @@ IS_BUNDLE = any(ROOT.glob("functions/*.zip"))
 HOME = ROOT / ".deploy"
 SAM = ROOT / ("" if IS_BUNDLE else "deploy") / "requirements-sam.txt"
 BUILD = ROOT / "deploy" / "requirements-build.txt"
-OLDEST_PYTHON = (3, 10)  # that of SAM CLI
+SAM_PYTHON = "3.14"  # the newest for which its dependencies have builds
 
 
 class DeployError(Exception):
@@ -61,13 +60,22 @@ def provide(*requirements: pathlib.Path) -> None:
         pip += [f"--requirement={file}" for file in requirements]
         run_or_explain(pip, "cannot install the tools: check your access to PyPI, and try again")
     elif not is_usable(venv):
-        if sys.version_info < OLDEST_PYTHON:
-            raise DeployError("SAM CLI needs Python 3.10 or later: put one on the PATH as python3")
         run_or_explain(
-            [sys.executable, "-m", "venv", "--clear", str(venv)],
+            [python_for_sam(), "-m", "venv", "--clear", str(venv)],
             f"cannot create {venv}. On Debian and Ubuntu, install the package python3-venv.",
         )
     os.execv(python, [python, *sys.argv])
+
+
+def python_for_sam() -> str:
+    if sysconfig.get_python_version() == SAM_PYTHON:
+        return sys.executable
+    if found := shutil.which(f"python{SAM_PYTHON}"):
+        return found
+    raise DeployError(
+        f"SAM CLI needs Python {SAM_PYTHON}, and this is {sysconfig.get_python_version()}:"
+        f" install it, and put it on the PATH as python{SAM_PYTHON}"
+    )
 
 
 def is_usable(venv: pathlib.Path) -> bool:

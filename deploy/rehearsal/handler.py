@@ -71,7 +71,7 @@ def template(sandbox: Sandbox, package: str) -> Json:
         role["PermissionsBoundary"] = boundary
     function = {
         "FunctionName": f"{sandbox.name}-handler",
-        "Runtime": "python3.13",
+        "Runtime": "python3.14",
         "Handler": "app.handler",
         "Code": {"S3Bucket": sandbox.name, "S3Key": package},
         "Role": {"Fn::GetAtt": ["Role", "Arn"]},

@@ -8,7 +8,7 @@ import subprocess
 import sys
 import time
 from collections.abc import Callable
-from typing import Any, ClassVar, TypeVar
+from typing import Any, ClassVar
 
 from deployment.account import Account
 from deployment.build import BUILD_DIR
@@ -17,7 +17,6 @@ from deployment.stack import Stack
 from deployment.tools import IS_BUNDLE, ROOT
 
 Json = dict[str, Any]
-T = TypeVar("T")
 # SAM's progress, and the advice to read logs that the rehearsal deletes.
 IRRELEVANT = re.compile(r"^.*(skipping upload|deploy/logs ).*\n+", re.M)
 
@@ -35,7 +34,7 @@ def check(holds: object, otherwise: str) -> None:
         raise StepError(otherwise)
 
 
-def wait_for(event: str, look: Callable[[], T], seconds: float = 300) -> T:
+def wait_for[T](event: str, look: Callable[[], T], seconds: float = 300) -> T:
     """Polls until `look` returns something true."""
     began = time.monotonic()
     while not (found := look()):

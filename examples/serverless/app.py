@@ -1,7 +1,7 @@
 """The three functions of template.yaml."""
 
 import os
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from typing import Any
 
 import boto3
@@ -31,7 +31,7 @@ def save(event: dict[str, Any], _context: object) -> dict[str, bool]:
             "story_id": event["story_id"],
             "slug": event["story_id"].upper(),
             "story_type": "PLANNED",
-            "updated_at": datetime.now(timezone.utc),
+            "updated_at": datetime.now(UTC),
         }
         message = Message.create("story.context", first | changes, system=SYSTEM)
     put = {

@@ -5,7 +5,7 @@ Description: Saves stories, publishes them on a storybus, and keeps a table of c
 Parameters:
   Runtime:
     Type: String
-    AllowedValues: [python3.13, nodejs24.x]
+    AllowedValues: [python3.14, nodejs24.x]
     Description: The runtime for what ./build has made
   BusUrl:
     Type: String

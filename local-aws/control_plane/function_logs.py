@@ -25,7 +25,7 @@ class Output:
     they are all there once the pipe is empty.
     """
 
-    def __init__(self, pipe: IO[bytes], lines: "queue.Queue[str]") -> None:
+    def __init__(self, pipe: IO[bytes], lines: queue.Queue[str]) -> None:
         os.set_blocking(pipe.fileno(), False)
         lines.maxsize = 0
         self.pipe = pipe
@@ -46,7 +46,7 @@ class Output:
             return False
 
 
-def pump(worker: Any, pipe: IO[bytes], lines: "queue.Queue[str]") -> None:
+def pump(worker: Any, pipe: IO[bytes], lines: queue.Queue[str]) -> None:
     output = Output(pipe, lines)
     worker.storybus_output = output
     readable = select.poll()

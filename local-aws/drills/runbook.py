@@ -37,7 +37,7 @@ class Section:
     def says(self, words: str) -> bool:
         return words in " ".join(self.text.split())
 
-    def link(self, words: str) -> "Section":
+    def link(self, words: str) -> Section:
         """Follows the link, within the page, whose text begins with these words."""
         found = re.search(rf"\[{words}[^]]*]\(#([\w-]+)\)", " ".join(self.text.split()))
         if not found:

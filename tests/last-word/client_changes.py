@@ -1,7 +1,5 @@
 """Changes of clients after a backup, which a restore loses and the operator has to repeat."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from checks.programs import Failed

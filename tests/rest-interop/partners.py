@@ -68,7 +68,7 @@ def _command(name: str, tools: Path) -> list[str | Path]:
         return ["node", SERVERS / "express_server.cjs"]
     if name == "fiber":
         if not shutil.which("go"):
-            sys.exit("Fiber needs Go 1.24 or later: install it, and put it on the PATH")
+            sys.exit("Fiber needs Go 1.27 or later: install it, and put it on the PATH")
         build = ["go", "build", "-buildvcs=false", "-o", str(tools / "fiber")]
         env = os.environ | {"CGO_ENABLED": "0"}
         subprocess.run(build, cwd=SERVERS / "fiber", env=env, check=True)

@@ -6,7 +6,6 @@
 //! - [`queue`]: what a queue holds.
 //!
 //! Processes, time and network are real here.
-#![expect(clippy::unwrap_used, reason = "a test stops at the first surprise")]
 #![expect(
     clippy::disallowed_methods,
     reason = "the functions are real processes: their time is real"

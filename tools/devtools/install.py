@@ -14,11 +14,9 @@ from . import ROOT
 
 MANIFESTS = ROOT / "tools"
 HOME = ROOT / os.environ.get("STORYBUS_TOOLS", "target") / "tool-groups"
-# The pip of a new virtual environment may be too old to read groups.
-PIP = "pip==25.3"
 
 
-def install_group(group: str, python: str = sys.executable) -> Path:
+def install_group(group: str) -> Path:
     """A folder with the group's tools, in `python` (a virtual environment) and `node_modules`."""
     home = HOME / group
     pyproject, constraints = MANIFESTS / "pyproject.toml", MANIFESTS / "constraints.txt"
@@ -32,8 +30,7 @@ def install_group(group: str, python: str = sys.executable) -> Path:
         sys.exit(f"there is no group of tools named {group}: choose one of {known}")
 
     def install_python(venv: Path) -> None:
-        _create_environment(venv, python, PIP)
-        _download(venv / "bin/pip", "install", f"--group={pyproject}:{group}", "-c", constraints)
+        _create_environment(venv, f"--group={pyproject}:{group}", f"--constraint={constraints}")
 
     def install_node(_: Path) -> None:
         (home / "package.json").write_text(json.dumps({"devDependencies": packages}))
@@ -42,7 +39,7 @@ def install_group(group: str, python: str = sys.executable) -> Path:
         _download("npm", "install", "--prefix", home, "--ignore-scripts", "--include=dev")
 
     if group in python_groups:
-        wanted = _version(python) + pyproject.read_text() + constraints.read_text()
+        wanted = sys.version + pyproject.read_text() + constraints.read_text()
         _install_once(home / "python" / "installed.txt", wanted, install_python)
     if packages:
         if json.loads(node_lock.read_text())["packages"][""]["devDependencies"] != versions:
@@ -57,8 +54,7 @@ def install_newest(group: str, python: str, home: Path) -> Path:
     home.mkdir()
     pyproject = home / "pyproject.toml"
     pyproject.write_text(re.sub(r"==[\w.]+", "", (MANIFESTS / "pyproject.toml").read_text()))
-    _create_environment(home / "python", python, "pip")
-    _download(home / "python/bin/pip", "install", f"--group={pyproject}:{group}")
+    _create_environment(home / "python", f"--group={pyproject}:{group}", python=python)
     packages = json.loads((MANIFESTS / "package.json").read_text())["groups"][group]
     _download("npm", "install", "--prefix", home, "--ignore-scripts", *packages)
     return home
@@ -69,7 +65,7 @@ def install_requirements(file: Path, venv: Path) -> Path:
     _install_once(
         venv / file.name,
         file.read_text(),
-        lambda venv: _create_environment(venv, sys.executable, f"--requirement={file}"),
+        lambda venv: _create_environment(venv, f"--requirement={file}"),
     )
     return venv
 
@@ -94,10 +90,10 @@ def _install_once(stamp: Path, wanted: str, install: Callable[[Path], None]) -> 
             stamp.write_text(wanted)
 
 
-def _create_environment(venv: Path, python: str, requirement: str) -> None:
+def _create_environment(venv: Path, *requirements: str, python: str = sys.executable) -> None:
     if subprocess.run([python, "-m", "venv", venv], stdout=sys.stderr).returncode:
         sys.exit(f"cannot create {venv}. On Debian and Ubuntu, install the package python3-venv.")
-    _download(venv / "bin/pip", "install", requirement)
+    _download(venv / "bin/pip", "install", *requirements)
 
 
 def _download(*command: str | Path) -> None:

@@ -56,7 +56,7 @@ class Program:
                     yield from self.help_pages(*command, name)
 
     @contextlib.contextmanager
-    def serve(self, data: str, *flags: str) -> Iterator["Bus"]:
+    def serve(self, data: str, *flags: str) -> Iterator[Bus]:
         """A bus on a data directory. It is killed afterwards, as by a power cut."""
         words = ["--data", data, "--addr", self.address, *flags]
         with servers.serving(

@@ -6,7 +6,7 @@ import queue
 import sqlite3
 import subprocess
 import threading
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from http.server import BaseHTTPRequestHandler, HTTPServer
 
 import aiosqlite
@@ -191,7 +191,7 @@ def test_a_webhook_that_comes_twice_has_one_effect(bus):
 
 
 def test_a_webhook_without_its_signature_is_refused():
-    secret, now = "whsec_" + "a" * 32, datetime.now(timezone.utc)
+    secret, now = "whsec_" + "a" * 32, datetime.now(UTC)
 
     def signed(at):
         signature = Webhook(secret).sign("id", at, FIRST.body.decode())

@@ -7,7 +7,7 @@ import inspect
 import sqlite3
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -190,7 +190,7 @@ def address(name, request):
 
 
 def webhook(message, headers=()):
-    secret, now = "whsec_" + "a" * 32, datetime.now(timezone.utc)
+    secret, now = "whsec_" + "a" * 32, datetime.now(UTC)
     signed = {"webhook-id": "id", "webhook-timestamp": str(int(now.timestamp())), **dict(headers)}
     signed["webhook-signature"] = Webhook(secret).sign("id", now, message.body.decode())
     return verify_webhook(message.body, signed, secret)

@@ -1,5 +1,5 @@
 import json
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta, timezone
 from uuid import UUID
 
 import pytest
@@ -36,7 +36,7 @@ def test_fffe_and_ffff_are_escaped_unless_the_caller_gives_text():
 
 
 def test_times_and_uuids_become_text():
-    at, name = datetime(2026, 1, 5, tzinfo=timezone.utc), UUID(new_id())
+    at, name = datetime(2026, 1, 5, tzinfo=UTC), UUID(new_id())
     ids = {"message_id": name, "correlation_id": name}
     message = Message.create("acme.x", {"at": at}, system=SYSTEM, timestamp=at, **ids)
     assert (message.message_id, message.payload) == (str(name), {"at": "2026-01-05T00:00:00+00:00"})

@@ -390,7 +390,7 @@ def check(plan, caplog, monkeypatch):
     async def work():
         try:
             await asyncio.wait_for(simulation.run(), STALLED_SECONDS)
-        except asyncio.TimeoutError:
+        except TimeoutError:
             simulation.require(False, "it has stalled")
 
     simulate(work())

@@ -10,7 +10,7 @@ import sqlite3
 import subprocess
 import traceback
 import uuid
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import aiosqlite
@@ -271,10 +271,10 @@ def test_validation_is_the_default_and_shows_no_value():
 
 
 def test_the_pure_step_takes_datetimes_leaves_the_state_alone_and_refuses_too_much():
-    ahead = (datetime.now(timezone.utc) + timedelta(days=1)).isoformat()
+    ahead = (datetime.now(UTC) + timedelta(days=1)).isoformat()
     asset = {"asset_id": "a", "asset_type": "STILL", "status": "READY"}
     last = story(assets=[asset], updated_at=ahead)
-    lifecycle = {"phase": "BREAKING", "phase_entered_at": datetime.now(timezone.utc)}
+    lifecycle = {"phase": "BREAKING", "phase_entered_at": datetime.now(UTC)}
     active = STATE | {"story_type": "ACTIVE", "lifecycle": lifecycle, "assets": []}
     before = copy.deepcopy(active)
     following = snapshot_from_state(last, active, system=SYSTEM)

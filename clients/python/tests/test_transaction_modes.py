@@ -1,7 +1,7 @@
 """Every driver of the manual in each of its transaction modes.
 
 A second connection counts what is committed. Each call has exactly one effect, or is refused before
-anything is written. `just libraries-newest` runs the rows that need Python 3.12.
+anything is written.
 """
 
 import asyncio
@@ -11,7 +11,6 @@ import itertools
 import os
 import sqlite3
 import subprocess
-import sys
 import types
 from datetime import timedelta
 from functools import partial
@@ -41,9 +40,6 @@ from storybus_client import (
 )
 from support import SYSTEM, story
 
-needs_autocommit = pytest.mark.skipif(
-    sys.version_info < (3, 12), reason="sqlite3 has `autocommit` from Python 3.12"
-)
 BOTH = ("handle", "own")
 SQLITE_MODES = {
     "default": {},
@@ -130,8 +126,7 @@ def with_peewee(address):
 
 def row(name, connect, transaction, refused=()):
     """`transaction` is the program's own. `refused` has "handle", "own", or both."""
-    marks = [needs_autocommit] if "sqlite" in name and "autocommit=" in name else []
-    return pytest.param(name, connect, transaction, refused, id=name, marks=marks)
+    return pytest.param(name, connect, transaction, refused, id=name)
 
 
 def sqlite_rows():
@@ -419,7 +414,6 @@ def test_no_task_runs_while_a_blocking_connection_is_in_use(
     asyncio.run(work())
 
 
-@needs_autocommit
 @pytest.mark.parametrize("driver", [sqlite3, aiosqlite])
 @pytest.mark.parametrize("mode", SQLITE_MODES)
 def test_a_call_commits_on_a_connection_that_it_has_opened(driver, mode):
@@ -431,7 +425,6 @@ def test_a_call_commits_on_a_connection_that_it_has_opened(driver, mode):
     assert committed(address)[0] == 0
 
 
-@needs_autocommit
 @pytest.mark.parametrize("mode", SQLITE_MODES)
 def test_handle_is_safe_without_the_private_names_of_aiosqlite(mode):
     class OnlyPublic:
@@ -478,7 +471,6 @@ def test_blocking_calls_work_inside_run_sync():
     asyncio.run(work(prepare()))
 
 
-@needs_autocommit
 def test_nothing_commits_by_itself_after_sqlite_has_rolled_back():
     with contextlib.closing(sqlite3.connect(prepare(), autocommit=False)) as db:
         conflict = "INSERT OR ROLLBACK INTO storybus_inbox SELECT * FROM storybus_inbox"
@@ -492,7 +484,6 @@ def test_nothing_commits_by_itself_after_sqlite_has_rolled_back():
         asyncio.run(check_handle(Program(db, is_async=False), "desk.db"))
 
 
-@needs_autocommit
 def test_a_listener_that_does_not_commit_is_no_success():
     options = {"listeners": ["begin"], "connect_args": {"autocommit": True}}
     with with_sqlalchemy(prepare(), "pysqlite", "Connection", **options) as db:

@@ -2,10 +2,16 @@
 
 import { createRequire } from "node:module";
 import { rootCertificates } from "node:tls";
+import type { Dispatcher } from "undici";
 import { ConfigError } from "./errors.js";
 import { type ClientOptions, readText, variable } from "./settings.js";
 
-/** Node's own, unless it needs an authority or a proxy: only the package undici can set these. */
+const GLOBAL_DISPATCHER = Symbol.for("undici.globalDispatcher.2");
+
+/**
+ * Node's own, unless it needs an authority or a proxy: only the package undici can set these.
+ * Both keep to HTTP/1.1, in which a request can close its connection to a gateway that fails.
+ */
 export function fetchFor(url: string, options: ClientOptions): typeof fetch {
   if (options.fetch) return options.fetch;
   const { env } = process;
@@ -15,7 +21,9 @@ export function fetchFor(url: string, options: ClientOptions): typeof fetch {
   const proxy = isTls ? env.https_proxy || env.HTTPS_PROXY : env.http_proxy || env.HTTP_PROXY;
   const isProxied = Boolean(proxy) && !isLoopback;
   const caFile = isTls ? caFileOf(options) : undefined;
-  if (!caFile && !isProxied) return (input, init) => fetch(input, init);
+  if (!caFile && !isProxied) {
+    return (input, init) => fetch(input, isTls ? withoutHttp2(init) : init);
+  }
 
   const tls = caFile ? { ca: authorities(caFile) } : {};
   provideRequire();
@@ -23,7 +31,7 @@ export function fetchFor(url: string, options: ClientOptions): typeof fetch {
     const dispatcher = isProxied
       ? new undici.EnvHttpProxyAgent({ connect: tls, requestTls: tls, proxyTunnel: isTls })
       : new undici.Agent({ connect: tls });
-    return { dispatcher, fetch: undici.fetch as unknown as typeof fetch };
+    return { dispatcher: dispatcher.compose(overHttp1), fetch: undici.fetch as unknown as typeof fetch };
   });
   // The first request reports a failure.
   loaded.catch(() => {});
@@ -31,6 +39,19 @@ export function fetchFor(url: string, options: ClientOptions): typeof fetch {
     const { dispatcher, fetch } = await loaded;
     return fetch(input, { ...init, dispatcher } as unknown as RequestInit);
   };
+}
+
+const overHttp1: Dispatcher.DispatcherComposeInterceptor = (dispatch) => (options, handler) =>
+  dispatch(Object.assign({ allowH2: false }, options), handler);
+
+/** Keeps the dispatcher that the program has set for all its requests, such as a mock. */
+function withoutHttp2(init: RequestInit | undefined): RequestInit | undefined {
+  // The undici of Node.js 24 offers no HTTP/2, and takes another kind of dispatcher.
+  if (Number.parseInt(process.versions.undici ?? "0", 10) < 8) return init;
+  // Node.js creates its dispatcher when a class of `fetch` is first used.
+  new Headers();
+  const usual: Dispatcher | undefined = Reflect.get(globalThis, GLOBAL_DISPATCHER);
+  return { ...init, dispatcher: usual?.compose(overHttp1) } as unknown as RequestInit;
 }
 
 /**

@@ -1,5 +1,5 @@
 // Waits that a signal can end. They remove their listeners, because a consumer's signal lives as
-// long as the process. They avoid AbortSignal.any, which leaks and loses timeouts in Node.js 20.
+// long as the process.
 
 export type Signal = AbortSignal | undefined;
 

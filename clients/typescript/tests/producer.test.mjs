@@ -1,10 +1,16 @@
 import assert from "node:assert/strict";
+import { execSync } from "node:child_process";
 import { getEventListeners, once } from "node:events";
+import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { createServer } from "node:http";
 import http2 from "node:http2";
+import { tmpdir } from "node:os";
+import { dirname, join } from "node:path";
 import { text } from "node:stream/consumers";
 import { test } from "node:test";
+import { getCACertificates, setDefaultCACertificates } from "node:tls";
 import { BatchError, Message, Producer, RefusedError, UnavailableError } from "storybus-client";
+import { getGlobalDispatcher, MockAgent, setGlobalDispatcher } from "undici";
 import {
   accepted,
   bodies,
@@ -245,21 +251,58 @@ async function movedBus(t, create, failures = Infinity) {
   return { connections, login: { url, clientId: "p1", clientSecret: "s", maxAttempts: 1 } };
 }
 
+async function assertFollows(producer, connections) {
+  const failed = [];
+  for (let n = 0; n < 30; n++) {
+    // The connection is free again after a turn of the event loop.
+    await new Promise(setImmediate);
+    await producer.publish(story(n % 2 && n > 10 ? "refused" : "a")).catch((error) => {
+      if (!(error instanceof RefusedError)) failed.push(n);
+    });
+  }
+  assert(failed.length <= 2 && connections.length <= 4, `${failed}; ${connections.length}`);
+}
+
 for (const [name, own] of Object.entries({ "Node's": undefined, "its own": fetch })) {
   test(`a producer with ${name} fetch follows a bus that has moved`, async (t) => {
     const { connections, login } = await movedBus(t, createServer);
-    const producer = new Producer({ ...login, fetch: own });
-    const failed = [];
-    for (let n = 0; n < 30; n++) {
-      // The connection is free again after a turn of the event loop.
-      await new Promise(setImmediate);
-      await producer.publish(story(n % 2 && n > 10 ? "refused" : "a")).catch((error) => {
-        if (error instanceof UnavailableError) failed.push(n);
-      });
-    }
-    assert(failed.length <= 2 && connections.length <= 4, `${failed}; ${connections.length}`);
+    await assertFollows(new Producer({ ...login, fetch: own }), connections);
   });
 }
+
+for (const authority of ["public", "private"]) {
+  test(`a producer leaves a gateway that offers HTTP/2, with a ${authority} authority`, async (t) => {
+    const openssl = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes";
+    const names = "-subj /CN=bus -addext subjectAltName=IP:127.0.0.1";
+    const caFile = join(mkdtempSync(join(tmpdir(), "gateway-")), "bus.pem");
+    t.after(() => rmSync(dirname(caFile), { recursive: true }));
+    const key = execSync(`${openssl} ${names} -keyout - -out ${caFile}`, { stdio: "pipe" });
+    const cert = readFileSync(caFile, "utf8");
+    const create = (handler) => http2.createSecureServer({ key, cert, allowHTTP1: true }, handler);
+    const { connections, login } = await movedBus(t, create);
+    const options = { ...login, url: login.url.replace("http:", "https:") };
+    if (authority === "public") {
+      const usual = getCACertificates();
+      setDefaultCACertificates([cert]);
+      t.after(() => setDefaultCACertificates(usual));
+    } else options.caFile = caFile;
+    await assertFollows(new Producer(options), connections);
+  });
+}
+
+test("a program's mock of the network also answers for HTTPS", async (t) => {
+  const [usual, mock] = [getGlobalDispatcher(), new MockAgent()];
+  mock.disableNetConnect();
+  setGlobalDispatcher(mock);
+  t.after(() => setGlobalDispatcher(usual));
+  const [url, sent] = ["https://127.0.0.1:1", []];
+  const at = (end) => mock.get(url).intercept({ method: "POST", path: (it) => it.endsWith(end) });
+  at("/token").reply(200, { access_token: "token" });
+  at("/messages").reply(202, ({ body }) => sent.push(body) && accepted(body));
+  const message = story();
+  await new Producer({ url, clientId: "p1", clientSecret: "s", maxAttempts: 1 }).publish(message);
+  assert.deepEqual(sent, [message.body]);
+});
 
 test("a fetch with HTTP/2 loses no attempt to a header that it forbids", async (t) => {
   const { login } = await movedBus(t, http2.createServer, 1);

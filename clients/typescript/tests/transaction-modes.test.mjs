@@ -1,10 +1,11 @@
 // Every driver of the manual in each of its transaction modes.
 //
 // A second connection counts what is committed. Each call has exactly one effect, or is refused
-// before anything is written. `just libraries-newest` runs the rows of node:sqlite.
+// before anything is written.
 
 import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
+import { DatabaseSync } from "node:sqlite";
 import { test } from "node:test";
 import Database from "better-sqlite3";
 import { sql } from "drizzle-orm";
@@ -19,7 +20,6 @@ import { fromPostgresJs } from "../adapter.mjs";
 import { connect, createOutbox } from "./databases.mjs";
 import { story, system } from "./support.mjs";
 
-const nodeSqlite = process.getBuiltinModule("node:sqlite");
 const inbox = new Inbox("desk");
 const stories = new StoryOutbox(system);
 
@@ -80,9 +80,9 @@ const DRIVERS = {
     open: (file) => new Database(file).defaultSafeIntegers(),
     modes: SQLITE_MODES,
   },
-  "node:sqlite": { open: (file) => new nodeSqlite.DatabaseSync(file), modes: SQLITE_MODES },
+  "node:sqlite": { open: (file) => new DatabaseSync(file), modes: SQLITE_MODES },
   "node:sqlite with BigInt and arrays": {
-    open: (file) => new nodeSqlite.DatabaseSync(file, { readBigInts: true, returnArrays: true }),
+    open: (file) => new DatabaseSync(file, { readBigInts: true, returnArrays: true }),
     modes: SQLITE_MODES,
   },
   "Drizzle on sqlite": {
@@ -144,8 +144,7 @@ async function watch(t, address) {
 }
 
 for (const [name, { open, modes, adapt = (it) => it }] of Object.entries(DRIVERS)) {
-  const skip = name.startsWith("node:") && !nodeSqlite && "this Node.js has no node:sqlite";
-  test(`one effect or a refusal with ${name}`, { skip }, async (t) => {
+  test(`one effect or a refusal with ${name}`, async (t) => {
     const address = await createOutbox(t, { isSqlite: name.includes("sqlite") });
     const expectEffect = await watch(t, address);
     const source = await open(address);

@@ -145,7 +145,7 @@ impl PushSources {
             0
         };
         let attach = || async {
-            let only = Some(queue.as_str()).filter(|_| !needs_budget(push));
+            let only = (!needs_budget(push)).then_some(queue.as_str());
             let mappings = self.list(only).await?;
             let present = mappings.iter().find(|mapping| mapping.event_source_arn == queue);
             let settings = InstanceBudget::new(total, &mappings).fit(consumer, push, present);

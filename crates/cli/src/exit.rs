@@ -59,7 +59,6 @@ impl Failure {
     }
 
     /// The code for the operating system.
-    #[must_use]
     pub fn exit_code(&self) -> ExitCode {
         ExitCode::from(self.code)
     }

@@ -87,7 +87,6 @@ pub fn own_name() -> String {
 }
 
 /// Logs that the program has no function of this name.
-#[must_use]
 pub fn unknown_function(function: &str) -> ExitCode {
     logs::start(LevelFilter::INFO, logs::stdout());
     let error = "this program has no such function; name it as template.yaml does";

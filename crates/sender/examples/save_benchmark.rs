@@ -29,7 +29,7 @@ async fn measure(conn: Conn<'_>) -> Result<(), Box<dyn Error>> {
     let target = Target::new("bus")?;
     let validating = StoryOutbox::new(target.clone(), system.clone());
     let stories = validating.clone().without_validation();
-    for pair in states.chunks_exact(2) {
+    for pair in states.as_chunks::<2>().0 {
         let began = SystemClock.elapsed();
         conn.script("BEGIN", "BEGIN").await?;
         let draft = Draft::new("story.context")

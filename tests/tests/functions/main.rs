@@ -1,9 +1,4 @@
 //! The functions as processes, their build, and the command line with AWS.
-#![expect(
-    clippy::unwrap_used,
-    clippy::print_stdout,
-    reason = "a test stops at the first surprise"
-)]
 
 mod broken;
 mod build;

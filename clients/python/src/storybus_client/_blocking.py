@@ -12,9 +12,8 @@ import queue
 import threading
 from collections.abc import Callable, Iterable
 from concurrent.futures import Future, wait
+from typing import Self, Unpack
 from uuid import UUID
-
-from typing_extensions import Self, Unpack
 
 from ._commit_guard import call_handler
 from ._connection import Connection

@@ -131,7 +131,7 @@ class Connection(Endpoint):
             raise error if isinstance(error, Temporary) else Temporary(str(error))
         try:
             text, lifetime = body["access_token"], float(body.get("expires_in", 300))
-        except (KeyError, TypeError, ValueError):
+        except KeyError, TypeError, ValueError:
             raise foreign_answer() from None
         self._is_confirmed = True
         self._token = token = Token(
@@ -169,6 +169,6 @@ def _workspace(token: str) -> str:
     """The bus checks the token. Here it only completes a path."""
     try:
         claims = json_object(base64.urlsafe_b64decode(token.split(".")[1] + "=="))
-    except (IndexError, ValueError):
+    except IndexError, ValueError:
         claims = {}
     return quote(str(claims.get("tenant", "")), safe="")

@@ -2,10 +2,10 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable
+from typing import Self, Unpack
 from uuid import UUID
 
 import anyio
-from typing_extensions import Self, Unpack
 
 from ._commit_guard import call_handler
 from ._connection import Connection

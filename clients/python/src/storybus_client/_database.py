@@ -4,7 +4,7 @@ import time
 from collections.abc import Callable
 from contextlib import AsyncExitStack, suppress
 from datetime import timedelta
-from typing import Any, TypeVar
+from typing import Any
 from uuid import UUID
 
 from . import _mysql
@@ -24,8 +24,6 @@ from ._message import Message, MessageLike, as_message
 from ._runtime import ASYNCIO, BLOCKING, complete
 from ._transactions import create_tables, exclusive, joined_or_committed
 from ._unfinished import finish
-
-M = TypeVar("M", bound=Message)
 
 _ENQUEUE = (
     "INSERT INTO sender_log (target, key, payload, order_group) VALUES (?, ?, ?, ?)"
@@ -97,7 +95,9 @@ class Inbox:
         """Creates the tables if they are missing. It commits, unless a transaction is open."""
         complete(self._inbox.create_table(connection))
 
-    def handle(self, connection: object, message: M, handler: Callable[[Any, M], object]) -> bool:
+    def handle[M: Message](
+        self, connection: object, message: M, handler: Callable[[Any, M], object]
+    ) -> bool:
         """Calls `handler(connection, message)` in a transaction, and commits or rolls back.
 
         Returns False, without calling it, for a duplicate or an outdated snapshot.
@@ -132,7 +132,7 @@ class AsyncInbox:
             else:
                 await create_tables(database, _TABLES)
 
-    async def handle(
+    async def handle[M: Message](
         self, connection: object, message: M, handler: Callable[[Any, M], object]
     ) -> bool:
         key = self._name, uuid_key("message_id", message.message_id)

@@ -12,12 +12,10 @@ import sys
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Awaitable, Coroutine, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, AbstractContextManager, asynccontextmanager
-from typing import Any, Literal, TypeVar
+from typing import Any, Literal
 
 from ._errors import ConfigError, TransactionError
 from ._runtime import Runtime, uninterrupted
-
-T = TypeVar("T")
 
 # PQTRANS_IDLE and PQTRANS_UNKNOWN of libpq.
 _NO_TRANSACTION = (0, 4)
@@ -97,7 +95,7 @@ class Database(ABC):
         """Keeps a pool from lending this connection again."""
         await self._done(self.connection.close())
 
-    async def uninterrupted(self, work: Coroutine[Any, Any, T]) -> T:
+    async def uninterrupted[T](self, work: Coroutine[Any, Any, T]) -> T:
         """For the begin and the end of a transaction.
 
         If a cancellation skipped a rollback, the program's next commit would keep half of the work.
@@ -200,7 +198,7 @@ class _Adapted(Database):
     async def is_open(self) -> bool:
         return bool(await self._done(self.connection.in_transaction()))
 
-    async def uninterrupted(self, work: Coroutine[Any, Any, T]) -> T:
+    async def uninterrupted[T](self, work: Coroutine[Any, Any, T]) -> T:
         # A framework may keep its transaction in the present task or context.
         return await work
 
@@ -218,13 +216,13 @@ class _Sqlite(Database):
     is_sqlite = True
 
     async def autocommit(self) -> bool | None:
-        """The mode of Python 3.12, or None if `isolation_level` decides.
+        """The connection's mode, or None if `isolation_level` decides.
 
         With False a transaction is always open. With True, `commit` and `rollback` do nothing.
         """
         connection = self.connection
         mode = getattr(connection, "autocommit", None)
-        if mode is None and sys.version_info >= (3, 12):
+        if mode is None:
             # aiosqlite does not pass it on, and only its thread may read it.
             with contextlib.suppress(AttributeError):
                 read = connection._execute(getattr, connection._conn, "autocommit")

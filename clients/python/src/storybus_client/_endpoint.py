@@ -90,7 +90,7 @@ class Endpoint:
                 answer = await session.http.send(
                     seconds, method=method, url=url + path, headers=headers, content=body
                 )
-        except (TimeoutError, httpx.TimeoutException):
+        except TimeoutError, httpx.TimeoutException:
             raise Temporary(f"{url} did not answer within {seconds:g} s") from None
         except (httpx.RequestError, OSError) as error:
             # At the first contact this is a missing setting. Later it may be a faulty renewal.
@@ -140,7 +140,7 @@ def _tls(options: _settings.RequestOptions) -> ssl.SSLContext:
     context = httpx.create_ssl_context()
     context.load_default_certs()
     if ca_file := _ca_file(options):
-        # From Python 3.13, this flag demands extensions that a plain `openssl req -x509` omits.
+        # This flag demands extensions that a plain `openssl req -x509` omits.
         context.verify_flags &= ~ssl.VERIFY_X509_STRICT
         try:
             pem = _normalized_pem(Path(ca_file).read_bytes())

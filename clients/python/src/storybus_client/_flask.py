@@ -21,7 +21,7 @@ _HAS_WRITTEN = "storybus_has_written"
 
 @dataclass(eq=False)
 class _Call:
-    guard: "SessionGuard"
+    guard: SessionGuard
     refusal: TransactionError | None = None
 
 

@@ -40,7 +40,7 @@ class HeldStory:
     #: Handled, and in no acknowledgment yet.
     handled: list[Delivery] = field(default_factory=list)
     #: The stories of its receive.
-    batch: Sequence["HeldStory"] = ()
+    batch: Sequence[HeldStory] = ()
     #: Nothing more of it is handled or acknowledged: it goes back to the bus.
     must_return: bool = False
     #: Seconds added to its visibility timeout, so that it comes again alone after a crash.

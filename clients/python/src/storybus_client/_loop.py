@@ -3,7 +3,6 @@
 import asyncio
 import copy
 import math
-import sys
 import traceback
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
@@ -359,10 +358,8 @@ class Loops:
 
 
 def _may_be_interrupted(call: Future[Any]) -> bool:
-    """Nothing interrupts a thread. A task of Python 3.10 does not count its cancellations."""
-    if not isinstance(call, asyncio.Task):
-        return False
-    return sys.version_info < (3, 11) or call.cancelling() > 0
+    """Nothing interrupts a thread."""
+    return isinstance(call, asyncio.Task) and call.cancelling() > 0
 
 
 def _as_reason(text: str) -> str:

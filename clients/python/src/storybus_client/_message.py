@@ -4,7 +4,7 @@ import json
 import re
 import time
 from collections.abc import Mapping
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from typing import Any, TypeAlias, cast, get_args
 from uuid import UUID
 
@@ -61,13 +61,13 @@ class Message:
         payload: Mapping[str, Any],
         *,
         system: som.OriginatingSystem,
-        cause: "Message | None" = None,
+        cause: Message | None = None,
         correlation_id: str | UUID | None = None,
         message_id: str | UUID | None = None,
         topic: str | None = None,
         timestamp: str | datetime | None = None,
         extensions: Mapping[str, Any] | None = None,
-    ) -> "Message":
+    ) -> Message:
         """Builds the envelope around a payload.
 
         Consumers get messages in order only if they have the same `correlation_id`. A message takes
@@ -101,8 +101,8 @@ class Message:
         changes: Mapping[str, Any],
         *,
         system: som.OriginatingSystem | None = None,
-        cause: "Message | None" = None,
-    ) -> "Message":
+        cause: Message | None = None,
+    ) -> Message:
         """The snapshot that follows this one, with these members of the payload replaced.
 
         It sets `sequence_number` and `updated_at`, and keeps the assets that `changes` does not
@@ -259,7 +259,7 @@ def _as_json(value: object) -> object:
 
 
 def _now() -> datetime:
-    epoch = datetime(1970, 1, 1, tzinfo=timezone.utc)
+    epoch = datetime(1970, 1, 1, tzinfo=UTC)
     return epoch + timedelta(milliseconds=time.time_ns() // 1_000_000)
 
 
@@ -276,7 +276,7 @@ def _instant(text: object) -> datetime | None:
     try:
         start = datetime.fromisoformat(f"{date}T{minute}{zone.upper().replace('Z', '+00:00')}")
         return start + timedelta(seconds=float(seconds))
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return None
 
 

@@ -3,10 +3,8 @@
 from collections import deque
 from collections.abc import Iterable, Mapping, Sequence
 from functools import partial
-from typing import Any
+from typing import Any, Self, Unpack
 from uuid import UUID
-
-from typing_extensions import Self, Unpack
 
 from ._connection import Connection
 from ._deadline import LambdaContext, within_function

@@ -7,15 +7,13 @@ import time
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from email.utils import parsedate_to_datetime
-from typing import Any, TypeVar
+from typing import Any
 
 from ._deadline import seconds_left
 from ._errors import Refused, Unavailable
 from ._results import Violation, violations_in
 from ._runtime import Runtime
 from ._text import parse_json
-
-T = TypeVar("T")
 
 log = logging.getLogger("storybus_client")
 
@@ -39,7 +37,7 @@ def json_object(body: bytes) -> dict[str, Any]:
     """The members of an answer. It has none if it is a proxy's page."""
     try:
         parsed = parse_json(body)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return {}
     return parsed if isinstance(parsed, dict) else {}
 
@@ -62,7 +60,7 @@ def _seconds(retry_after: object) -> float | None:
         return float(text)
     try:
         return parsedate_to_datetime(text).timestamp() - time.time()
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return None
 
 
@@ -76,7 +74,7 @@ class Retries:
     failures: int = 0
     _since: float = 0
 
-    async def run(self, attempt: Callable[[], Awaitable[T]]) -> T:
+    async def run[T](self, attempt: Callable[[], Awaitable[T]]) -> T:
         while True:
             try:
                 return await attempt()

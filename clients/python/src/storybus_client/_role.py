@@ -2,10 +2,8 @@
 
 import asyncio
 import re
-from typing import Any
+from typing import Any, Self, Unpack
 from urllib.parse import quote
-
-from typing_extensions import Self, Unpack
 
 from . import _settings
 from ._deadline import LambdaContext, within_function

@@ -13,13 +13,11 @@ import threading
 import time
 from abc import ABC, abstractmethod
 from collections.abc import Collection, Coroutine, Iterator
-from typing import Any, TypeAlias, TypeVar
+from typing import Any
 
 import anyio
 
-T = TypeVar("T")
-
-Future: TypeAlias = asyncio.Future[T] | concurrent.futures.Future[T]
+type Future[T] = asyncio.Future[T] | concurrent.futures.Future[T]
 
 
 class Runtime(ABC):
@@ -37,7 +35,7 @@ class Runtime(ABC):
     def future(self) -> Future[Any]: ...
 
     @abstractmethod
-    def spawn(self, work: Coroutine[Any, Any, T]) -> Future[T]:
+    def spawn[T](self, work: Coroutine[Any, Any, T]) -> Future[T]:
         """Starts a task. It takes turns with the caller's task, whenever one of them waits."""
 
     @abstractmethod
@@ -65,15 +63,15 @@ class _Asyncio(Runtime):
     def future(self) -> Future[Any]:
         return asyncio.get_running_loop().create_future()
 
-    def spawn(self, work: Coroutine[Any, Any, T]) -> Future[T]:
+    def spawn[T](self, work: Coroutine[Any, Any, T]) -> Future[T]:
         return asyncio.create_task(work)
 
     async def wait(self, futures: Collection[Any], seconds: float = math.inf) -> None:
         await asyncio.wait(futures, timeout=_timeout(seconds), return_when="FIRST_COMPLETED")
 
 
-class _ThreadTask(concurrent.futures.Future[T]):
-    def __init__(self, parent: "_ThreadTask[Any] | None") -> None:
+class _ThreadTask[T](concurrent.futures.Future[T]):
+    def __init__(self, parent: _ThreadTask[Any] | None) -> None:
         super().__init__()
         #: Held by the one task of a family that is not waiting.
         self.turn: threading.Lock = parent.turn if parent else threading.Lock()
@@ -112,7 +110,7 @@ class _Blocking(Runtime):
     def future(self) -> Future[Any]:
         return concurrent.futures.Future()
 
-    def spawn(self, work: Coroutine[Any, Any, T]) -> Future[T]:
+    def spawn[T](self, work: Coroutine[Any, Any, T]) -> Future[T]:
         task: _ThreadTask[T] = _ThreadTask(_tasks.get(threading.get_ident()))
         threading.Thread(target=task.run, args=[work], name="storybus", daemon=True).start()
         return task
@@ -142,7 +140,7 @@ def blocked() -> Iterator[concurrent.futures.Future[None]]:
         task.turn.acquire()
 
 
-def complete(work: Coroutine[Any, Any, T]) -> T:
+def complete[T](work: Coroutine[Any, Any, T]) -> T:
     """Runs a coroutine that waits only through BLOCKING."""
     try:
         work.send(None)
@@ -153,7 +151,7 @@ def complete(work: Coroutine[Any, Any, T]) -> T:
     raise RuntimeError("a blocking call has waited for an event loop")
 
 
-async def uninterrupted(runtime: Runtime, work: Coroutine[Any, Any, T], seconds: float) -> T:
+async def uninterrupted[T](runtime: Runtime, work: Coroutine[Any, Any, T], seconds: float) -> T:
     """Lets a cancellation wait for the end of the work, but at most for this time.
 
     A cancellation can come again at each `await`, as anyio's does. So the work has its own task.

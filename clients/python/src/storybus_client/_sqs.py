@@ -117,7 +117,7 @@ async def _finish(work: Awaitable[object], message: Received, seconds: float) ->
     try:
         limit = None if seconds == math.inf else seconds
         return await asyncio.wait_for(call_handler(ASYNCIO, lambda _: work, message), limit)
-    except asyncio.TimeoutError:
+    except TimeoutError:
         return _timeout()
     except asyncio.CancelledError:
         # Only the handler can have done that. The batch's handled messages must not come again.

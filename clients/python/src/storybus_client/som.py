@@ -1,8 +1,6 @@
 """Generated from the schemas of SOM 1.0 by clients/generate-types. Do not edit."""
 
-from typing import Any, Literal, TypeAlias
-
-from typing_extensions import NotRequired, TypedDict
+from typing import Any, Literal, NotRequired, TypeAlias, TypedDict
 
 
 class Locator(TypedDict):

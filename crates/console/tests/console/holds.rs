@@ -116,7 +116,7 @@ fn a_decision_about_a_clip_alone_clears_neither_the_story_nor_another_one() {
     for (blocked, names_hold) in [("air:desk", false), ("air:other-story", true)] {
         let story = Story::new();
         let hold = story.hold(&[blocked, "commit:cut"]);
-        story.clear("cut", Some(&hold).filter(|_| names_hold));
+        story.clear("cut", names_hold.then_some(&hold));
         assert_eq!(story.standing(), [hold]);
     }
 }

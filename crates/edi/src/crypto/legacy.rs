@@ -5,8 +5,8 @@ use aws_lc_rs::error::Unspecified;
 use aws_lc_rs::rsa::KeyPair;
 use cbc::cipher::array::Array;
 use cbc::cipher::{BlockModeDecrypt as _, BlockModeEncrypt as _, InnerIvInit as _, KeyIvInit as _};
-use crypto_bigint::modular::runtime_mod::{DynResidue, DynResidueParams};
-use crypto_bigint::{U2048, U4096, Uint};
+use crypto_bigint::modular::{FixedMontyForm, FixedMontyParams};
+use crypto_bigint::{Odd, U2048, U4096, Uint};
 use des::TdesEde3;
 use rc2::Rc2;
 
@@ -23,8 +23,8 @@ pub(super) fn sign_sha1(key: &KeyPair, message: &[u8]) -> Result<Vec<u8>, Unspec
     let pkcs8 = key.as_der()?;
     let (modulus, exponent) = private_numbers(pkcs8.as_ref()).map_err(|_| Unspecified)?;
     match block.len() {
-        ..=256 => Ok(power::<{ U2048::LIMBS }>(&block, exponent, modulus)),
-        257..=512 => Ok(power::<{ U4096::LIMBS }>(&block, exponent, modulus)),
+        ..=256 => power::<{ U2048::LIMBS }>(&block, exponent, modulus).ok_or(Unspecified),
+        257..=512 => power::<{ U4096::LIMBS }>(&block, exponent, modulus).ok_or(Unspecified),
         _ => Err(Unspecified),
     }
 }
@@ -38,20 +38,15 @@ fn private_numbers(pkcs8: &[u8]) -> Parsed<(&[u8], &[u8])> {
 }
 
 /// Modular exponentiation in constant time. The result is as long as the base.
-fn power<const LIMBS: usize>(base: &[u8], exponent: &[u8], modulus: &[u8]) -> Vec<u8> {
+fn power<const LIMBS: usize>(base: &[u8], exponent: &[u8], modulus: &[u8]) -> Option<Vec<u8>> {
     let width = Uint::<LIMBS>::BYTES;
     let number = |bytes: &[u8]| {
         let padded = [&vec![0; width], bytes].concat();
         Uint::<LIMBS>::from_be_slice(&padded[bytes.len()..])
     };
-    let residue = DynResidue::new(&number(base), DynResidueParams::new(&number(modulus)));
-    let words = residue.pow(&number(exponent)).retrieve().to_words();
-    words
-        .iter()
-        .rev()
-        .flat_map(|word| word.to_be_bytes())
-        .skip(width - base.len())
-        .collect()
+    let modulus = FixedMontyParams::new(Odd::new(number(modulus)).into_option()?);
+    let power = FixedMontyForm::new(&number(base), &modulus).pow(&number(exponent));
+    Some(power.retrieve().to_be_bytes()[width - base.len()..].to_vec())
 }
 
 /// Encrypts whole blocks in CBC mode.

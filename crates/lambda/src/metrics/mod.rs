@@ -113,7 +113,7 @@ impl Meter {
         let one_less = |held: usize| held.checked_sub(1);
         let _ = self
             .held
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, one_less);
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, one_less);
     }
 
     /// Adds `number` to the counter `name`.

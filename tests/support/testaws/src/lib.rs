@@ -3,7 +3,6 @@
 //! - [`Emulator`]: AWS on loopback.
 //! - [`tables`]: the tables of the template.
 //! - [`Proxy`]: stands in front of the emulator, and does a [`Fault`] to chosen calls.
-#![expect(clippy::unwrap_used, reason = "a test stops at the first surprise")]
 #![expect(clippy::disallowed_methods, reason = "a delay on the wire is real time")]
 
 mod emulator;

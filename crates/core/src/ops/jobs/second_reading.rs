@@ -87,7 +87,7 @@ impl Bus {
                 .map_err(failed("archive.heads"))?;
             heads.retain(|it| role.may_have_taken(&it.attributes, job.created_at, ending.at));
             phase.doubtful.extend(heads.iter().filter_map(|head| {
-                let delivered = Some(head.message_id).filter(|_| is_certain);
+                let delivered = is_certain.then_some(head.message_id);
                 Some(Doubtful::new(story_of(head)?, delivered, ending.at))
             }));
             phase.second_reading = before.map(|before| SecondReading { before: Some(before) });

@@ -29,7 +29,7 @@ impl Touched {
     ) {
         let is_listed = || job.last_phase.doubtful.iter().any(|it| it.story == story);
         let may_hide_kill = archives && (self.0.contains_key(&story) || is_listed());
-        self.0.insert(story, Some(snapshot).filter(|_| !may_hide_kill));
+        self.0.insert(story, (!may_hide_kill).then_some(snapshot));
     }
 
     pub(super) fn stories(&self) -> Vec<[u8; 16]> {

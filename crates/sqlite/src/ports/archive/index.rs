@@ -77,8 +77,9 @@ struct Run {
 
 fn pairs(bytes: &[u8], first_block: i64) -> impl DoubleEndedIterator<Item = Pair> {
     let number = |bytes: &[u8]| bytes.iter().fold(0, |sum: i64, b| sum << 8 | i64::from(*b));
-    bytes
-        .chunks_exact(PAIR_BYTES)
+    let (pairs, _) = bytes.as_chunks::<PAIR_BYTES>();
+    pairs
+        .iter()
         .map(move |pair| (number(&pair[..8]), first_block + number(&pair[8..])))
 }
 

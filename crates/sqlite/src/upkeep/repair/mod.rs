@@ -135,7 +135,7 @@ fn apply_log(
     damaged: &DamagedTables,
     losses: &mut Vec<String>,
 ) -> Result<(), OpenError> {
-    let mark = Some(Mark::read(database)?).filter(|_| !damaged.contains_key("meta"));
+    let mark = (!damaged.contains_key("meta")).then_some(Mark::read(database)?);
     let last_stored = database.query_row(&format!("SELECT {LAST_STORED}"), [], |row| row.get(0))?;
     let batch = salvage(data, mark, last_stored, losses);
     Ok(apply_alone(database, &batch, ArchiveLimits::default())?)

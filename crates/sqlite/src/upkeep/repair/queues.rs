@@ -68,7 +68,8 @@ impl RepairedQueue {
     /// The positions at which rows may be missing.
     fn gaps(&self, damaged: &DamagedTables) -> Vec<RangeInclusive<i64>> {
         let Some(damage) = damaged.get("queue_message") else {
-            return vec![self.purged_below..=i64::MAX];
+            let unpurged = self.purged_below..=i64::MAX;
+            return vec![unpurged];
         };
         let gaps = damage.gaps.iter().filter_map(|rows| {
             let [before, after] = rows

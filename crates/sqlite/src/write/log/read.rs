@@ -176,7 +176,8 @@ impl Found {
         for start in (0..self.ring.size).step_by(CHUNK) {
             let left = usize::try_from(self.ring.size - start).unwrap_or(CHUNK);
             let chunk = self.bytes(start, left.min(CHUNK))?;
-            for (sector, offset) in chunk.chunks_exact(SECTOR).zip((start..).step_by(SECTOR)) {
+            let (sectors, _) = chunk.as_chunks::<SECTOR>();
+            for (sector, offset) in sectors.iter().zip((start..).step_by(SECTOR)) {
                 let position = number(&sector[8..]);
                 if position >= first && position % self.ring.size == offset && self.frame(position)?.is_some()
                 {

@@ -4,11 +4,6 @@
 //! a job, a producer may publish, an operator may cancel, and the call may fail before or after its work. A step
 //! keeps nothing in memory, so a failed call is also a killed runner. The consumer simply keeps what it gets last.
 
-#![expect(
-    clippy::unwrap_used,
-    reason = "a simulation stops at the first surprise, as a test does"
-)]
-
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;

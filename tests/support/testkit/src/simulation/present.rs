@@ -3,11 +3,6 @@
 //! Before each call of the job, the schedule may publish snapshots, let time pass, or make the call fail
 //! before or after its work. A step keeps nothing in memory, so a failed call is also a killed runner.
 
-#![expect(
-    clippy::unwrap_used,
-    reason = "a simulation stops at the first surprise, as a test does"
-)]
-
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;

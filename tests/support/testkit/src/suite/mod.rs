@@ -5,10 +5,6 @@
 //! only it moves. Where engines really differ, the factory says what it lacks ([`Ability`]), and a test
 //! that needs it is ignored with the reason. To add a behaviour, write the function and name it in its
 //! module's list; the compiler reports one that is not listed.
-#![expect(
-    clippy::unwrap_used,
-    reason = "a suite stops at the first surprise, as a test does"
-)]
 
 pub mod activity;
 pub mod archive;

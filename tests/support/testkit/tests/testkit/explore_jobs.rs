@@ -47,10 +47,6 @@ fn some_of(scenarios: &[Scenario]) -> Vec<Scenario> {
     scenarios.iter().step_by(deep(2, 1)).cloned().collect()
 }
 
-#[expect(
-    clippy::print_stdout,
-    reason = "what was explored is told, as by the other explorations"
-)]
 fn explored(name: &str, scenarios: &[Scenario], budget: Budget) -> Explored {
     let mut all = Explored::default();
     for scenario in scenarios {
