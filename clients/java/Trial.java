@@ -1,5 +1,4 @@
 import com.fasterxml.jackson.annotation.JsonInclude;
-import com.fasterxml.jackson.databind.ObjectMapper;
 import java.nio.charset.StandardCharsets;
 import java.sql.Connection;
 import java.sql.DriverManager;
@@ -11,19 +10,21 @@ import java.time.LocalDateTime;
 import java.time.OffsetDateTime;
 import java.util.Map;
 import java.util.UUID;
-import org.springframework.http.HttpEntity;
 import org.springframework.http.HttpHeaders;
 import org.springframework.http.MediaType;
 import org.springframework.web.client.HttpClientErrorException;
-import org.springframework.web.client.RestTemplate;
+import org.springframework.web.client.RestClient;
+import tools.jackson.databind.ObjectMapper;
+import tools.jackson.databind.json.JsonMapper;
 
 /** Tries what docs/java-dotnet.md says: Trial write|read JDBC_URL, or Trial post URL TOKEN. */
 public final class Trial {
   private static final String HEADLINE = "Hafen \u00f6ffnet \u2693 \"today\"";
   private static final String ON_THE_MINUTE = "2026-01-05T07:00:00Z";
   private static final ObjectMapper WITH_NULLS = new ObjectMapper();
-  private static final ObjectMapper MAPPER =
-      new ObjectMapper().setSerializationInclusion(JsonInclude.Include.NON_NULL);
+  private static final ObjectMapper MAPPER = JsonMapper.builder()
+      .changeDefaultPropertyInclusion(it -> it.withValueInclusion(JsonInclude.Include.NON_NULL))
+      .build();
 
   record Story(String story_id, String slug, String headline, String story_type,
       int sequence_number, String updated_at, String newsroom_id) {}
@@ -99,13 +100,14 @@ public final class Trial {
     String text = MAPPER.writeValueAsString(envelope(id, headline, ON_THE_MINUTE));
     Object body = how.equals("bytes") ? text.getBytes(StandardCharsets.UTF_8) : text;
     try {
-      new RestTemplate().postForObject(url, new HttpEntity<>(body, headers), byte[].class);
+      RestClient.create().post().uri(url).headers(it -> it.addAll(headers)).body(body)
+          .retrieve().toBodilessEntity();
     } catch (HttpClientErrorException refused) {
       return refused.getStatusCode().toString();
     }
     byte[] snapshot = new ProcessBuilder("storybus", "stories", "snapshot", id.toString())
         .start().getInputStream().readAllBytes();
-    return MAPPER.readTree(snapshot).at("/payload/headline").asText();
+    return MAPPER.readTree(snapshot).at("/payload/headline").asString();
   }
 
   public static void main(String[] args) throws Exception {

@@ -16,7 +16,7 @@ static void note(const char *verb, const char *path) {
 }
 
 static const char *path_of(int descriptor) {
-    static __thread char path[4096];
+    static thread_local char path[4096];
     char link[32];
     snprintf(link, sizeof link, "/proc/self/fd/%d", descriptor);
     ssize_t length = readlink(link, path, sizeof path - 1);
@@ -24,10 +24,10 @@ static const char *path_of(int descriptor) {
     return path;
 }
 
-static int is_failing(const char *path) {
-    char pattern[256] = {0};
+static bool is_failing(const char *path) {
+    char pattern[256] = {};
     int failing = open("failing", O_RDONLY);
-    if (failing < 0) return 0;
+    if (failing < 0) return false;
     ssize_t length = read(failing, pattern, sizeof pattern - 1);
     close(failing);
     return length > 0 && fnmatch(pattern, path, 0) == 0;

@@ -6,7 +6,7 @@
 #include <unistd.h>
 
 int fsync(int descriptor) {
-    char link[32], path[4096] = {0};
+    char link[32], path[4096] = {};
     snprintf(link, sizeof link, "/proc/self/fd/%d", descriptor);
     if (readlink(link, path, sizeof path - 1) > 0) dprintf(2, "synced %s\n", path);
     return syscall(SYS_fsync, descriptor);

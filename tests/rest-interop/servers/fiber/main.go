@@ -7,11 +7,11 @@ import (
 	"net/http"
 	"os"
 
-	"github.com/gofiber/fiber/v2"
-	"github.com/gofiber/fiber/v2/middleware/idempotency"
+	"github.com/gofiber/fiber/v3"
+	"github.com/gofiber/fiber/v3/middleware/idempotency"
 )
 
-func pay(c *fiber.Ctx) error {
+func pay(c fiber.Ctx) error {
 	answer, err := http.Post(os.Getenv("LEDGER"), "application/json", bytes.NewReader(c.Body()))
 	if err != nil {
 		return err
