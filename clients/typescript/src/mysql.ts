@@ -92,7 +92,7 @@ export function* purge(inbox: string, before: number): Work<number> {
     "SELECT message_id FROM storybus_inbox WHERE consumer = ? AND message_id > ?" +
     ` AND recorded_at < ? ORDER BY message_id LIMIT ${PURGED_AT_ONCE}`;
   let count = 0;
-  for (let after: string | undefined = ""; after !== undefined; ) {
+  for (let after: string | undefined = ""; after !== undefined;) {
     const ids: string[] = (yield* allRows(select, inbox, after, before)).map(([id]) => String(id));
     const listed = `consumer = ? AND message_id IN (${ids.map(() => "?")})`;
     if (ids.length) count += yield [`DELETE FROM storybus_inbox WHERE ${listed}`, inbox, ...ids];

@@ -31,7 +31,10 @@ export function fetchFor(url: string, options: ClientOptions): typeof fetch {
     const dispatcher = isProxied
       ? new undici.EnvHttpProxyAgent({ connect: tls, requestTls: tls, proxyTunnel: isTls })
       : new undici.Agent({ connect: tls });
-    return { dispatcher: dispatcher.compose(overHttp1), fetch: undici.fetch as unknown as typeof fetch };
+    return {
+      dispatcher: dispatcher.compose(overHttp1),
+      fetch: undici.fetch as unknown as typeof fetch,
+    };
   });
   // The first request reports a failure.
   loaded.catch(() => {});

@@ -115,7 +115,7 @@ export class Queue {
   /** Extends the visibility timeouts, and rejects when the signal aborts. */
   async keepHidden(signal: AbortSignal): Promise<never> {
     const left = (it: HeldStory) => it.hiddenUntil - it.offsetMs - performance.now();
-    for (const ms = this.visibilityMs; ; ) {
+    for (const ms = this.visibilityMs; ;) {
       const least = Math.min(ms, ...[...this.held.values()].map(left));
       await sleep(Math.max(least - (ms * 2) / 3, ms / 20), signal);
       const due = portions([...this.held.values()].filter((it) => left(it) < (ms * 5) / 6));

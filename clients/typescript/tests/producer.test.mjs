@@ -295,7 +295,7 @@ test("a program's mock of the network also answers for HTTPS", async (t) => {
   mock.disableNetConnect();
   setGlobalDispatcher(mock);
   t.after(() => setGlobalDispatcher(usual));
-  const [url, sent] = ["https://127.0.0.1:1", []];
+  const [url, sent] = ["https://127.0.0.1:8443", []];
   const at = (end) => mock.get(url).intercept({ method: "POST", path: (it) => it.endsWith(end) });
   at("/token").reply(200, { access_token: "token" });
   at("/messages").reply(202, ({ body }) => sent.push(body) && accepted(body));
