@@ -47,11 +47,11 @@ def run_or_explain(command: list[str], remedy: str) -> None:
 def provide(*requirements: pathlib.Path) -> None:
     """Puts the tools on the PATH. If this Python lacks one, starts the script again in HOME."""
     venv = HOME / "venv"
-    if all(map(has, requirements)):
+    if sysconfig.get_python_version() == SAM_PYTHON and all(map(has, requirements)):
         os.environ["PATH"] = f"{sysconfig.get_path('scripts')}{os.pathsep}{os.environ['PATH']}"
         os.environ.setdefault("SAM_CLI_TELEMETRY", "0")
         return
-    python = str(venv / "bin" / "python")
+    python = str(venv / "bin" / f"python{SAM_PYTHON}")
     if pathlib.Path(sys.prefix).resolve() == venv.resolve():
         print(f"installing the tools into {venv}, which takes two minutes", flush=True)
         pip = [python, "-m", "pip", "install", "--quiet", "--disable-pip-version-check"]
@@ -79,6 +79,6 @@ def python_for_sam() -> str:
 
 
 def is_usable(venv: pathlib.Path) -> bool:
-    """Whether a virtual environment is complete, and still where its scripts expect it."""
-    pip = venv / "bin" / "pip"
-    return (venv / "bin" / "python").exists() and pip.exists() and str(venv) in pip.read_text()
+    """Whether an environment is complete, of SAM's Python, and where its scripts expect it."""
+    python, pip = venv / "bin" / f"python{SAM_PYTHON}", venv / "bin" / "pip"
+    return python.exists() and pip.exists() and str(venv) in pip.read_text()
