@@ -39,7 +39,7 @@ ENVELOPE: dict[str, Any] = {
 
 def as_envelope(example: dict[str, Any]) -> dict[str, Any]:
     """SOM's examples are envelopes or payloads, and its invalid ones are in a member `message`."""
-    example = example.get("message", example)
+    example = dict(example.get("message", example))
     if "payload" in example:
         return example
     marked = (it for member, it in TYPE_OF_MEMBER.items() if member in example)
