@@ -1,6 +1,8 @@
 """The fixtures `storybus_bus` and `storybus_env`. Pytest finds them in the installed package."""
 
 # Every version of pytest loads this file, also one without the types that it names.
+from __future__ import annotations
+
 import os
 from collections.abc import Callable, Iterator
 

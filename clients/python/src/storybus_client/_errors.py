@@ -86,7 +86,7 @@ class Unavailable(StorybusError):
     before later messages of its story.
     """
 
-    def __init__(self, text: str, pending: Message | None = None) -> None:
+    def __init__(self, text: str, pending: "Message | None" = None) -> None:
         super().__init__(text)
         self.pending = pending
 
@@ -101,7 +101,7 @@ class BatchError(StorybusError):
         self.results = list(results)
 
     @property
-    def pending(self) -> list[Message]:
+    def pending(self) -> "list[Message]":
         """The messages without a final answer, in their order: publish them again."""
         return [it.pending for it in self.results if isinstance(it, Unavailable) and it.pending]
 
