@@ -186,6 +186,7 @@ failover:
 mysql SEEDS="30": (ci "debian_packages" "program")
     [ -x target/mysql/bin/mysqld ] || micromamba create --quiet --yes --prefix "$PWD/target/mysql" --channel conda-forge 'mysql-server=8.4'
     STORYBUS_MYSQLD=$PWD/target/mysql/bin/mysqld STORYBUS_SEEDS={{ SEEDS }} .ci/run mysql libraries
+
 # A relay with REST, AS2 and AS4 partners behind a failing gateway, on a fake clock
 sender-simulation SEEDS="500":
     STORYBUS_WEEKENDS=8 STORYBUS_SEEDS={{ SEEDS }} cargo test --no-default-features --test edi -- --include-ignored simulation database_faults
@@ -223,6 +224,7 @@ bench-distance FOLDER: (ci "program")
 bench-table ROWS="1000000":
     cargo build --profile dist -p storybus-cli --no-default-features
     bench/table.py target/dist/storybus {{ ROWS }}
+
 # The processor time, memory and steps of the Lambda functions in both profiles, next to a publish with AWS Powertools; Linux only, and as root for the part with TLS
 bench-functions *ARGS:
     bench/lambda/run {{ ARGS }}

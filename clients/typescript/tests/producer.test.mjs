@@ -298,7 +298,10 @@ test("a program's mock of the network also answers for HTTPS", async (t) => {
   const [url, sent] = ["https://127.0.0.1:8443", []];
   const at = (end) => mock.get(url).intercept({ method: "POST", path: (it) => it.endsWith(end) });
   at("/token").reply(200, { access_token: "token" });
-  at("/messages").reply(202, ({ body }) => sent.push(body) && accepted(body));
+  at("/messages").reply(202, async ({ body }) => {
+    sent.push(await new Response(body).text());
+    return accepted(sent.at(-1));
+  });
   const message = story();
   await new Producer({ url, clientId: "p1", clientSecret: "s", maxAttempts: 1 }).publish(message);
   assert.deepEqual(sent, [message.body]);
