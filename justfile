@@ -70,7 +70,7 @@ lock-tools:
     cd tools && uv pip compile --quiet --universal --python-version 3.14 --no-header --no-annotate \
       $(sed -n 's/^\([a-z0-9_-]*\) = .*/--group \1/p' pyproject.toml) --output-file constraints.txt
 
-# Type-checks the Rust client for Windows and macOS, and the program for macOS; needs micromamba
+# Type-checks the Rust client for Windows and macOS, and the program for macOS; needs rustup
 platforms:
     .ci/platforms
 
