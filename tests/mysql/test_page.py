@@ -53,6 +53,8 @@ def recipe(request, vendor):
         javac = ["javac", "-Xlint:all", "-Werror", "-d", vendor.folder]
         subprocess.run([*javac, source, RECIPES / "Trial.java"], check=True)
         address = f"jdbc:{request.param}://127.0.0.1:{port}/{database}?user=root"
+        if request.param == "mariadb":
+            address += "&sslMode=disable"
         java = ["java", "-XX:TieredStopAtLevel=1", "-cp", f"{os.environ['TEST_JDBC']}/*:."]
         command = [*java, "Trial", address]
 

@@ -75,6 +75,17 @@ def install_library_needs() -> Path:
     return install_requirements(MANIFESTS / "requirements-library.txt", HOME / "library-needs")
 
 
+def install_jars(pom: Path, folder: Path) -> Path:
+    """A folder with the libraries that the Maven project depends on."""
+    copy = ["dependency:copy-dependencies", f"-DoutputDirectory={folder}"]
+    _install_once(
+        folder / pom.name,
+        pom.read_text(),
+        lambda _: _download("mvn", "--quiet", "--file", pom, *copy),
+    )
+    return folder
+
+
 def _install_once(stamp: Path, wanted: str, install: Callable[[Path], None]) -> None:
     """Fills the stamp's folder anew unless the stamp has this text. Other processes wait."""
     folder = stamp.parent
@@ -103,7 +114,8 @@ def _download(*command: str | Path) -> None:
         if done.returncode == 0:
             return
     words = " ".join(map(str, command))
-    sys.exit(f"{done.stderr}\n`{words}` failed: check your access to its registry, and try again")
+    said = done.stderr or done.stdout
+    sys.exit(f"{said}\n`{words}` failed: check your access to its registry, and try again")
 
 
 def _version(program: str) -> str:
