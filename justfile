@@ -3,7 +3,7 @@
 set shell := ["bash", "-euo", "pipefail", "-c"]
 
 # The commit of the last release
-released := "aca57e75"
+released := "dda23dac"
 
 # What a change must pass before it is proposed
 check: (ci "formatting" "lints" "documentation" "scripts" "dependencies" "tests" "program_tests" "doc_tests")

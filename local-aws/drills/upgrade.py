@@ -93,7 +93,7 @@ def upgrade(stack: Stack, source: Stack, old: pathlib.Path | None, new: pathlib.
     if not old:
         refusal = sam(stack, new, change, values, code=1)
         check("Alarms need a recipient" in " ".join(refusal.split()), f"SAM says {refusal}")
-        values["AlarmEmail"] = "none"
+    values["AlarmEmail"] = "none"
     sam(stack, old or new, change, values)
     stack.check_bus()
     began, workspace = rfc3339(time.time() - 1), Workspace(stack)
