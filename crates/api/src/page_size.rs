@@ -3,10 +3,7 @@
 //! The core estimates the size of some lists while it reads them. Only the finished answer has the exact
 //! size, so a page that is too large is read again with half of its entries.
 
-use std::collections::BTreeMap;
-
-use serde::de::IgnoredAny;
-use serde_json::value::RawValue;
+use storybus_json::{split_array, split_object};
 
 use crate::answer::Answer;
 use crate::extract::decode;
@@ -37,8 +34,7 @@ fn is_limit(pair: &str) -> bool {
 
 /// The length of the list that is the largest member of a JSON object.
 fn count_entries(body: &[u8]) -> Option<usize> {
-    let members: BTreeMap<&str, &RawValue> = serde_json::from_slice(body).ok()?;
-    let largest = members.values().max_by_key(|member| member.get().len())?;
-    let entries: Vec<IgnoredAny> = serde_json::from_str(largest.get()).ok()?;
-    Some(entries.len())
+    let members = split_object(str::from_utf8(body).ok()?)?;
+    let (_, largest) = members.into_iter().max_by_key(|(_, json)| json.len())?;
+    Some(split_array(largest)?.len())
 }

@@ -1,7 +1,5 @@
 //! Receives messages.
 
-mod unreadable;
-
 use std::fmt;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -9,7 +7,7 @@ use std::time::Duration;
 use http::Method;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use serde_json::value::RawValue;
+use storybus_json::{Locator, split_array};
 use storybus_protocol::pull::{Ack, Nack, ReceivedMessage, Reject, Settlement, Unsettled};
 use storybus_protocol::skills::Registration;
 
@@ -17,6 +15,7 @@ use crate::connection::{Call, Connection, Failed, settings};
 use crate::error::Error;
 use crate::held_epochs::HeldEpoch;
 use crate::operator::OwnQueue;
+use crate::raw_json::{RawJson, read_with_envelope};
 
 /// The longest wait of one receive that the bus allows.
 const LONGEST_WAIT: Duration = Duration::from_secs(20);
@@ -130,21 +129,7 @@ impl Consumer {
     ///
     /// A lost answer loses no messages: a retry gets the same ones. After a failure or a
     /// cancellation, the next call gets them.
-    ///
-    /// A message whose envelope serde_json refuses becomes a dead letter, and is logged with its id.
     pub async fn receive(&self) -> Result<Vec<Message>, Error> {
-        let mut wait = self.1.wait;
-        loop {
-            match self.receive_answer(wait).await? {
-                Some(messages) => return Ok(messages),
-                // An empty list would tell the caller that the queue is empty.
-                None => wait = Duration::ZERO,
-            }
-        }
-    }
-
-    /// `None` if the answer had messages, but none for the caller.
-    async fn receive_answer(&self, wait: Duration) -> Result<Option<Vec<Message>>, Error> {
         let mut lease = self.lease();
         let mut retries = self.0.retries(true);
         loop {
@@ -152,7 +137,7 @@ impl Consumer {
             let wait = if retries.have_begun() {
                 Duration::ZERO
             } else {
-                wait
+                self.1.wait
             };
             // Set before the request, because the caller may cancel it.
             let earlier = lease.attempt.remaining.replace(LONGEST_REQUEST);
@@ -161,9 +146,7 @@ impl Consumer {
                     // An id that returned messages would return them again. Otherwise it is needed
                     // until a request that began after the interrupted one's end finds nothing.
                     lease.attempt.remaining = earlier
-                        .filter(|remaining| {
-                            messages.as_ref().is_some_and(Vec::is_empty) && !remaining.is_zero()
-                        })
+                        .filter(|remaining| messages.is_empty() && !remaining.is_zero())
                         .map(|remaining| remaining.saturating_sub(wait));
                     return Ok(messages);
                 }
@@ -193,7 +176,7 @@ impl Consumer {
         }
     }
 
-    async fn receive_once(&self, attempt: &str, wait: Duration) -> Result<Option<Vec<Message>>, Failed> {
+    async fn receive_once(&self, attempt: &str, wait: Duration) -> Result<Vec<Message>, Failed> {
         let (max, seconds) = (self.1.max, wait.as_secs());
         let mut path = format!("messages?max={max}&wait={seconds}&attempt={attempt}");
         if let Some(visibility) = self.1.visibility {
@@ -205,23 +188,21 @@ impl Consumer {
         let reply = self.0.call(&call).await?;
         let max_receives = reply.headers.get(storybus_protocol::pull::MAX_RECEIVES);
         let max_receives = max_receives.and_then(|value| value.to_str().ok()?.parse().ok());
-        let Ok(Received { messages }) = serde_json::from_slice(&reply.body) else {
-            // In a box, so that this rare path does not enlarge the future of every receive.
-            let others = Box::pin(self.reject_unreadable(&reply.body, max_receives)).await?;
-            return Ok((!others.is_empty()).then_some(others));
-        };
-        let messages = messages.into_iter().map(|json| self.message(json, max_receives));
-        messages.collect::<Result<_, _>>().map(Some)
+        let answer = str::from_utf8(&reply.body).map_err(|_| not_a_bus())?;
+        let messages = Locator::new(answer).value("/messages").and_then(split_array);
+        let messages = messages.ok_or_else(not_a_bus)?.into_iter();
+        messages.map(|json| self.message(json, max_receives)).collect()
     }
 
-    fn message(&self, json: Box<RawValue>, max_receives: Option<u32>) -> Result<Message, Failed> {
-        let received: ReceivedMessage<Box<RawValue>> = read(json.get().as_bytes())?;
+    fn message(&self, json: &str, max_receives: Option<u32>) -> Result<Message, Failed> {
+        let received: ReceivedMessage<RawJson> =
+            read_with_envelope(json, |it: &mut ReceivedMessage<_>| &mut it.envelope).ok_or_else(not_a_bus)?;
         let held = HeldEpoch::new(received.envelope.get(), received.story_epoch);
         Ok(Message {
             max_receives,
             received,
             _epoch: held.map(Arc::new),
-            json,
+            json: json.into(),
             consumer: self.clone(),
             is_settled: Arc::default(),
         })
@@ -313,12 +294,6 @@ fn not_a_bus() -> Failed {
     Failed::not_a_bus("the answer did not come from a bus; is the URL right?".to_owned())
 }
 
-/// The messages as text, so that members of later versions are kept.
-#[derive(Deserialize)]
-struct Received {
-    messages: Vec<Box<RawValue>>,
-}
-
 fn handles(messages: &[Message]) -> Vec<String> {
     messages.iter().map(|m| m.receipt_handle.clone()).collect()
 }
@@ -326,8 +301,9 @@ fn handles(messages: &[Message]) -> Vec<String> {
 /// A received message. Its members are those of [`ReceivedMessage`].
 #[derive(Clone)]
 pub struct Message {
-    received: ReceivedMessage<Box<RawValue>>,
-    json: Box<RawValue>,
+    received: ReceivedMessage<RawJson>,
+    /// The whole text, so that members of later versions are kept.
+    json: Box<str>,
     max_receives: Option<u32>,
     _epoch: Option<Arc<HeldEpoch>>,
     pub(crate) consumer: Consumer,
@@ -336,7 +312,7 @@ pub struct Message {
 }
 
 impl std::ops::Deref for Message {
-    type Target = ReceivedMessage<Box<RawValue>>;
+    type Target = ReceivedMessage<RawJson>;
 
     fn deref(&self) -> &Self::Target {
         &self.received
@@ -375,7 +351,7 @@ impl Message {
     /// The message with all members, as the bus wrote it.
     #[must_use]
     pub fn json(&self) -> &str {
-        self.json.get()
+        &self.json
     }
 
     /// Acknowledges the message: it leaves the queue. After [`Error::Unsettled`] it may be delivered again.

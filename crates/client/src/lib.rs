@@ -54,6 +54,8 @@ pub mod http;
 mod operator;
 #[cfg(feature = "http")]
 mod producer;
+#[cfg(feature = "http")]
+mod raw_json;
 pub mod resend;
 #[cfg(feature = "http")]
 mod retry_after;
@@ -77,6 +79,7 @@ pub use self::{
     error::{Error, Rejection},
     operator::{ClientRef, Document, List, Lookup, Named, Operator, OwnMessages, OwnQueue, Pager},
     producer::{Producer, Published, message_id_of},
+    raw_json::RawJson,
     signer::Signer,
     worker::{ConsumerHealth, ConsumerState, Worker},
 };

@@ -32,9 +32,11 @@ mod exponent;
 mod lexer;
 mod number;
 mod parser;
+mod spans;
 mod value;
 
 pub use document::{Document, Pointer};
 pub use lexer::SyntaxError;
 pub use number::Number;
+pub use spans::{Locator, split_array, split_object};
 pub use value::{Array, Kind, Members, Object, Tag, Value};

@@ -16,7 +16,7 @@ pub const STORY_EPOCH: &str = "storybus-story-epoch";
 
 /// The answer to a receive.
 ///
-/// `E` is the type that envelopes are read as, such as `Box<serde_json::value::RawValue>`.
+/// `E` is the type that envelopes are read as, such as the client's `RawJson`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Received<E> {

@@ -2,8 +2,7 @@
 
 use clap::{ArgGroup, Args, Subcommand};
 use serde_json::json;
-use serde_json::value::RawValue;
-use storybus_client::{Document, Named as _};
+use storybus_client::{Document, Named as _, RawJson};
 use storybus_protocol::admin::{
     self, Consumer, KEPT_LETTERS_NOTE, MAX_STORY_ID, Producer, RedriveMembers, RedrivePreview, Takedown,
 };
@@ -21,7 +20,7 @@ use crate::output::json::{Layout, layout, plain};
 use crate::output::refusals::refused;
 use crate::output::{self, Cell, Table, Tone, Yes, quoted};
 
-type DeadLetter = admin::DeadLetter<Box<RawValue>>;
+type DeadLetter = admin::DeadLetter<RawJson>;
 
 #[derive(Debug, Subcommand)]
 pub enum DeadLettersVerb {

@@ -1,17 +1,14 @@
 //! Finds the line on which a part of a message stands.
 
-use std::collections::HashMap;
-
-use serde_json::value::RawValue;
 use storybus_core::domain::message::MAX_DEPTH;
+use storybus_json::Locator;
 
 /// The lines of one JSON text.
 pub(super) struct Lines<'t> {
     text: &'t str,
     /// The offset of each line feed.
     ends: Vec<usize>,
-    /// The members or elements of each value that a pointer has passed, by the value's offset.
-    children: HashMap<usize, HashMap<String, &'t RawValue>>,
+    locator: Locator<'t>,
 }
 
 impl<'t> Lines<'t> {
@@ -19,7 +16,7 @@ impl<'t> Lines<'t> {
         Self {
             text,
             ends: text.match_indices('\n').map(|(offset, _)| offset).collect(),
-            children: HashMap::new(),
+            locator: Locator::new(text),
         }
     }
 
@@ -39,29 +36,8 @@ impl<'t> Lines<'t> {
 
     /// How many lines come before the value of a JSON Pointer, or before the nearest parent that exists.
     pub(super) fn before_value(&mut self, pointer: &str) -> usize {
-        let mut value = self.text.trim_start();
-        for segment in pointer.split('/').skip(1).take(MAX_DEPTH) {
-            let name = segment.replace("~1", "/").replace("~0", "~");
-            let children = self.children.entry(self.offset_of(value));
-            match children.or_insert_with(|| children_of(value)).get(&name) {
-                Some(child) => value = child.get(),
-                None => break,
-            }
-        }
-        self.before_offset(self.offset_of(value))
+        let steps = Vec::from_iter(pointer.split('/').take(1 + MAX_DEPTH));
+        let offset = self.locator.nearest_offset(&steps.join("/"));
+        self.before_offset(offset)
     }
-
-    fn offset_of(&self, part: &str) -> usize {
-        part.as_ptr().addr() - self.text.as_ptr().addr()
-    }
-}
-
-/// Of a repeated member name this keeps the last value.
-fn children_of(value: &str) -> HashMap<String, &RawValue> {
-    if value.starts_with('{') {
-        return serde_json::from_str(value).unwrap_or_default();
-    }
-    let elements: Vec<&RawValue> = serde_json::from_str(value).unwrap_or_default();
-    let indexed = elements.into_iter().enumerate();
-    indexed.map(|(index, it)| (index.to_string(), it)).collect()
 }

@@ -8,7 +8,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use storybus_protocol::endpoint::{self, Declaration, Endpoint, List};
 
-use super::{DELETION, Document, GATEWAY, Operator, Pager, parse, with_query, write};
+use super::{DELETION, Document, GATEWAY, Operator, Pager, document, with_query, write};
 use crate::connection::Call;
 use crate::error::Error;
 use crate::text::percent_encoded;
@@ -35,7 +35,7 @@ impl Operator {
     where
         E: Endpoint<Query: Serialize, Request: Serialize, Answer: DeserializeOwned>,
     {
-        parse(&self.send::<E>(ids, query, request).await?)
+        document(&self.send::<E>(ids, query, request).await?)
     }
 
     /// The list of an endpoint, with the filters of `query`. The pager sets the size and the start of each page.

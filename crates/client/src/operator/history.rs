@@ -1,7 +1,6 @@
 //! What happened: activity, stories, single messages and the audit.
 
 use serde_json::Value;
-use serde_json::value::RawValue;
 use storybus_protocol::admin::{
     Activity, ArchivedMessage, AuditEntry, Difference, MessageTrace, ReplayMembers, RuleCounts, Story,
     StoryEvent, StoryMessage, StoryStatus, TimelineStory,
@@ -9,8 +8,10 @@ use storybus_protocol::admin::{
 use storybus_protocol::endpoint::{self, Endpoint as _};
 use storybus_protocol::time::Millis;
 
-use super::{Document, List, Operator, Pager, parse, with_query, write};
+use super::pager::object_text;
+use super::{Document, List, Operator, Pager, parse, with_query};
 use crate::error::Error;
+use crate::raw_json::RawJson;
 
 /// Activity, stories, messages and the audit.
 impl Operator {
@@ -65,11 +66,7 @@ impl Operator {
 
     /// Lists the archived messages that a replay would select, with their envelopes, oldest first. Without
     /// `to`, it lists them until now; `latest` does not apply. The audit records each page.
-    pub fn messages(
-        &self,
-        workspace: &str,
-        selection: &ReplayMembers,
-    ) -> Pager<ArchivedMessage<Box<RawValue>>> {
+    pub fn messages(&self, workspace: &str, selection: &ReplayMembers) -> Pager<ArchivedMessage<RawJson>> {
         let selection = selection.clone();
         let query = endpoint::ArchiveQuery {
             from: selection.from,
@@ -81,7 +78,8 @@ impl Operator {
             message_ids: selection.message_ids,
             ..Default::default()
         };
-        self.pager::<endpoint::MessageList, _>(&[workspace], &query)
+        self.pager::<endpoint::MessageList, ArchivedMessage<_>>(&[workspace], &query)
+            .with_envelopes(|it| &mut it.envelope)
     }
 
     /// Reads where a message is, for each consumer.
@@ -183,16 +181,16 @@ impl Pager<AuditEntry<Value>> {
 impl List<StoryMessage> {
     /// The story that these messages are about.
     pub fn story(&self) -> Result<TimelineStory, Error> {
-        parse(&write(&self.other_members)?)
+        parse(object_text(&self.other_members).as_bytes())
     }
 }
 
-impl List<ArchivedMessage<Box<RawValue>>> {
+impl List<ArchivedMessage<RawJson>> {
     /// Whether this page lacks messages that are damaged, or were trimmed from the archive.
     #[must_use]
     pub fn is_incomplete(&self) -> bool {
         self.other_members
             .get("incomplete")
-            .is_some_and(|flag| flag.get() == "true")
+            .is_some_and(|flag| flag == "true")
     }
 }

@@ -85,8 +85,11 @@ impl From<Connection> for Operator {
 impl Operator {
     /// Reads a document.
     pub async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, Error> {
-        let call = Call::new(Method::GET, path, b"");
-        read(&self.0.until_final(&call, true).await?)
+        read(&self.get_reply(path).await?)
+    }
+
+    async fn get_reply(&self, path: &str) -> Result<Reply, Error> {
+        self.0.until_final(&Call::new(Method::GET, path, b""), true).await
     }
 
     /// Creates something, or starts a job.
@@ -161,6 +164,12 @@ fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Error> {
             Error::NotABus("the answer did not come from a bus; is the URL right?".to_owned())
         }
     })
+}
+
+/// Reads an answer, and keeps its text.
+fn document<T: DeserializeOwned>(body: &[u8]) -> Result<Document<T>, Error> {
+    let body = if body.is_empty() { b"null" } else { body };
+    Ok(Document::new(parse(body)?, &String::from_utf8_lossy(body)))
 }
 
 /// The answer is JSON, but has another shape than this release knows.

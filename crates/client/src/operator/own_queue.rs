@@ -1,6 +1,5 @@
 //! The requests about a queue that its consumer may send, and an operator too.
 
-use serde_json::value::RawValue;
 use storybus_protocol::admin::{
     DeadLetter, DeadLetterOrder, Job, Queue, RedriveMembers, RedrivePreview, ReplayMembers, ReplayPreview,
 };
@@ -11,6 +10,7 @@ use storybus_protocol::push::PushAttempt;
 use super::{Document, Operator, Pager};
 use crate::connection::Connection;
 use crate::error::Error;
+use crate::raw_json::RawJson;
 
 /// One consumer's queue, from [`Consumer::own_queue`](crate::Consumer::own_queue) or [`Operator::queue_of`].
 ///
@@ -90,9 +90,10 @@ impl OwnQueue {
     }
 
     /// Lists the dead letters with their envelopes, oldest first.
-    pub fn dead_letters(&self) -> Pager<DeadLetter<Box<RawValue>>> {
+    pub fn dead_letters(&self) -> Pager<DeadLetter<RawJson>> {
         self.caller
-            .pager::<endpoint::DeadLetterList, _>(&self.ids(None), &Default::default())
+            .pager::<endpoint::DeadLetterList, DeadLetter<_>>(&self.ids(None), &Default::default())
+            .with_envelopes(|it| &mut it.envelope)
     }
 
     /// Counts what a redrive would find, and the outdated snapshots among it.

@@ -2,16 +2,16 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::marker::PhantomData;
 
-use serde::Serialize;
-use serde::de::DeserializeOwned;
-use serde_json::value::RawValue;
+use serde::de::{DeserializeOwned, IgnoredAny};
+use serde_json::Value;
+use storybus_json::{split_array, split_object};
 use storybus_protocol::endpoint::{MAX_DEAD_LETTERS, MAX_PAGE};
 
 use super::endpoint::Parameters;
 use super::{Document, Operator, parse, unexpected, with_query};
 use crate::error::Error;
+use crate::raw_json::{EnvelopeField, read_with_envelope};
 
 /// The parameters for the size of a page, each with its maximum.
 const SIZES: [(&str, usize); 2] = [("limit", MAX_PAGE), ("max", MAX_DEAD_LETTERS)];
@@ -45,7 +45,8 @@ pub struct Pager<T> {
     remaining: Option<usize>,
     cursor: Option<String>,
     finished: bool,
-    entries: PhantomData<fn() -> T>,
+    /// Where an entry has its envelope, if it has one.
+    envelope: Option<EnvelopeField<T>>,
 }
 
 impl<T> Pager<T> {
@@ -72,8 +73,14 @@ impl<T> Pager<T> {
             remaining: None,
             cursor: None,
             finished: false,
-            entries: PhantomData,
+            envelope: None,
         }
+    }
+
+    /// Reads the envelope of each entry as text, whatever it contains.
+    pub(super) fn with_envelopes(mut self, field: EnvelopeField<T>) -> Self {
+        self.envelope = Some(field);
+        self
     }
 }
 
@@ -131,13 +138,16 @@ impl<T: DeserializeOwned> Pager<T> {
             .map(|(name, value)| (name.as_str(), value.as_str()));
         let cursor = self.cursor.as_deref().map(|value| (self.cursor_parameter, value));
         let path = with_query(self.path.clone(), size.chain(filters).chain(cursor));
-        let mut other_members: BTreeMap<String, Box<RawValue>> = self.operator.get(&path).await?;
-        let entries = other_members.remove(member).ok_or_else(unexpected)?;
-        let entries: Vec<Document<T>> = parse(entries.get().as_bytes())?;
-        let next: Option<String> = match other_members.remove("next") {
-            Some(next) => parse(next.get().as_bytes())?,
-            None => None,
-        };
+        let body = self.operator.get_reply(&path).await?.body;
+        let _: IgnoredAny = parse(&body)?;
+        let members = str::from_utf8(&body).ok().and_then(split_object);
+        let mut members = BTreeMap::from_iter(members.ok_or_else(unexpected)?);
+        let entries = members.remove(member).and_then(split_array);
+        let entries = entries.ok_or_else(unexpected)?.into_iter();
+        let entries = entries
+            .map(|json| self.entry(json))
+            .collect::<Result<Vec<_>, _>>()?;
+        let next: Option<String> = parse(members.remove("next").unwrap_or("null").as_bytes())?;
 
         self.remaining = self.remaining.map(|wanted| wanted.saturating_sub(entries.len()));
         // A cursor that does not move would be followed for ever.
@@ -147,8 +157,19 @@ impl<T: DeserializeOwned> Pager<T> {
             entries,
             next,
             member,
-            other_members,
+            other_members: members
+                .into_iter()
+                .map(|(name, json)| (name, json.to_owned()))
+                .collect(),
         })
+    }
+
+    fn entry(&self, json: &str) -> Result<Document<T>, Error> {
+        let value = match self.envelope {
+            Some(field) => read_with_envelope(json, field).ok_or_else(unexpected)?,
+            None => parse(json.as_bytes())?,
+        };
+        Ok(Document::new(value, json))
     }
 }
 
@@ -160,33 +181,28 @@ pub struct List<T> {
     /// Where the list continues, if it is longer. [`Pager::resume`] takes it.
     pub next: Option<String>,
     member: &'static str,
-    /// What the first page has in addition to its entries and `next`.
-    pub(super) other_members: BTreeMap<String, Box<RawValue>>,
+    /// What the first page has in addition to its entries and `next`, as JSON.
+    pub(super) other_members: BTreeMap<String, String>,
 }
 
 impl<T> List<T> {
     /// The list as if it had been one page. Each entry is the text that the bus wrote.
     #[must_use]
     pub fn json(&self) -> String {
-        #[derive(Serialize)]
-        #[serde(untagged)]
-        enum Member<'a> {
-            Entries(Vec<&'a RawValue>),
-            Next(&'a str),
-            Other(&'a RawValue),
+        let entries = Vec::from_iter(self.entries.iter().map(Document::json));
+        let mut members = self.other_members.clone();
+        members.insert(self.member.to_owned(), format!("[{}]", entries.join(",")));
+        if let Some(next) = self.next.as_deref() {
+            members.insert("next".to_owned(), Value::from(next).to_string());
         }
-        let others = self.other_members.iter();
-        let mut members: BTreeMap<&str, Member<'_>> = others
-            .map(|(name, value)| (name.as_str(), Member::Other(value)))
-            .collect();
-        members.insert(
-            self.member,
-            Member::Entries(self.entries.iter().map(Document::raw).collect()),
-        );
-        members.extend(self.next.as_deref().map(|next| ("next", Member::Next(next))));
-        // Writing text keys and JSON text to memory cannot fail.
-        serde_json::to_string(&members).unwrap_or_default()
+        object_text(&members)
     }
+}
+
+/// The JSON object with these members, whose values are JSON.
+pub(super) fn object_text(members: &BTreeMap<String, String>) -> String {
+    let member = |(name, json): (&String, &String)| format!("{}:{json}", Value::from(name.as_str()));
+    format!("{{{}}}", Vec::from_iter(members.iter().map(member)).join(","))
 }
 
 impl<T> IntoIterator for List<T> {

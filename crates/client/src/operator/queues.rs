@@ -1,7 +1,6 @@
 //! Queues, dead letters, and the jobs that deliver messages again.
 
 use serde_json::Value;
-use serde_json::value::RawValue;
 use storybus_protocol::admin::{
     DeadLetter, DeadLetterGroup, DeadLetterOrder, DeadLettersDeleted, Job, PurgePreview, Purged, Queue,
     RedriveMembers, RedrivePreview, ReplayMembers, ReplayPreview,
@@ -9,8 +8,9 @@ use storybus_protocol::admin::{
 use storybus_protocol::endpoint::{self, NoMembers};
 use storybus_protocol::health::{BusHealth, FindingList, Health, ProducerHealth};
 
-use super::{Document, Operator, Pager, parse};
+use super::{Document, Operator, Pager, document};
 use crate::error::Error;
+use crate::raw_json::RawJson;
 
 /// Queues and dead letters.
 impl Operator {
@@ -71,7 +71,7 @@ impl Operator {
     }
 
     /// Lists a consumer's dead letters with their envelopes, oldest first.
-    pub fn dead_letters(&self, workspace: &str, consumer: &str) -> Pager<DeadLetter<Box<RawValue>>> {
+    pub fn dead_letters(&self, workspace: &str, consumer: &str) -> Pager<DeadLetter<RawJson>> {
         self.queue_of(workspace, consumer).dead_letters()
     }
 
@@ -109,7 +109,7 @@ impl Operator {
     }
 }
 
-impl Pager<DeadLetter<Box<RawValue>>> {
+impl Pager<DeadLetter<RawJson>> {
     /// Only the dead letters of this message.
     pub fn message(self, message_id: &str) -> Self {
         self.filter("message_id", message_id)
@@ -177,12 +177,12 @@ impl Operator {
 
     /// Reads a job of any kind as plain JSON, such as an erasure.
     pub async fn any_job(&self, workspace: &str, job: &str) -> Result<Document<Value>, Error> {
-        parse(&self.send::<endpoint::JobGet>(&[workspace, job], &(), &()).await?)
+        document(&self.send::<endpoint::JobGet>(&[workspace, job], &(), &()).await?)
     }
 
     /// Asks a job of any kind to end after its current step.
     pub async fn cancel_any_job(&self, workspace: &str, job: &str) -> Result<Document<Value>, Error> {
-        parse(
+        document(
             &self
                 .send::<endpoint::JobCancel>(&[workspace, job], &(), &())
                 .await?,

@@ -5,7 +5,7 @@ use storybus_protocol::admin::{
 };
 use storybus_protocol::endpoint::{self};
 
-use super::{Document, Operator, Pager, parse};
+use super::{Document, Operator, Pager, document};
 use crate::connection::snapshot_of;
 use crate::error::Error;
 
@@ -68,7 +68,7 @@ impl Operator {
 
     /// Reads the state of an erasure.
     pub async fn erasure(&self, workspace: &str, job: &str) -> Result<Document<Erasure>, Error> {
-        parse(&self.send::<endpoint::JobGet>(&[workspace, job], &(), &()).await?)
+        document(&self.send::<endpoint::JobGet>(&[workspace, job], &(), &()).await?)
     }
 
     /// Lists the erasures of the last 30 days, newest first.

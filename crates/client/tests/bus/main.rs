@@ -7,7 +7,7 @@ mod loop_simulation;
 mod proxy_not_found;
 mod server;
 mod simulation;
-mod unreadable;
+mod unusual_json;
 mod worker;
 
 use std::sync::{Arc, Mutex};

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use askama::Template;
-use serde_json::value::RawValue;
 use storybus_core::domain::archived::Head;
 use storybus_core::domain::refusal::{Refusal, RefusalKind};
 use storybus_core::domain::time::{Millis, ceil_millis};
@@ -46,14 +45,11 @@ impl Comparison<'_> {
             let at = ceil_millis(serde_json::from_str(json).ok()?).filter(|_| in_zone)?;
             Some(self.v.zone.full(&Millis(at)))
         };
-        if let Ok(members) = serde_json::from_str::<BTreeMap<String, &RawValue>>(json)
+        if let Some(members) = storybus_json::split_object(json).map(BTreeMap::from_iter)
             && !members.is_empty()
         {
-            let line = |(name, value): (&String, &&RawValue)| {
-                format!(
-                    "{name}: {}\n",
-                    time(value.get()).unwrap_or_else(|| value.to_string())
-                )
+            let line = |(name, value): (&String, &&str)| {
+                format!("{name}: {}\n", time(value).as_deref().unwrap_or(value))
             };
             return members.iter().map(line).collect();
         }

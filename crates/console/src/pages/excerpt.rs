@@ -1,9 +1,8 @@
 //! The lines of a message that violations point to.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 
-use serde_json::value::RawValue;
-use storybus_json::Document;
+use storybus_json::{Document, Locator};
 use storybus_protocol::Violation;
 
 use crate::text;
@@ -17,42 +16,6 @@ pub(super) struct Line<'a> {
     pub(super) number: usize,
     pub(super) text: String,
     pub(super) violations: Vec<&'a Violation>,
-}
-
-/// Finds values in the text of a document. It reads each object and array on the way once.
-struct Locator<'a> {
-    text: &'a str,
-    entries: HashMap<usize, HashMap<String, &'a RawValue>>,
-}
-
-impl<'a> Locator<'a> {
-    /// Where the value of a JSON Pointer begins, or else the nearest value around it.
-    fn offset(&mut self, pointer: &str) -> usize {
-        let start = self.text.as_ptr().addr();
-        let mut value = self.text.trim_start();
-        for name in pointer.split('/').skip(1) {
-            let entries = self
-                .entries
-                .entry(value.as_ptr().addr())
-                .or_insert_with(|| Self::entries_of(value));
-            match entries.get(&name.replace("~1", "/").replace("~0", "~")) {
-                Some(inner) => value = inner.get(),
-                None => break,
-            }
-        }
-        value.as_ptr().addr() - start
-    }
-
-    fn entries_of(value: &'a str) -> HashMap<String, &'a RawValue> {
-        serde_json::from_str(value).unwrap_or_else(|_| {
-            let items: Vec<&RawValue> = serde_json::from_str(value).unwrap_or_default();
-            items
-                .into_iter()
-                .enumerate()
-                .map(|(n, item)| (n.to_string(), item))
-                .collect()
-        })
-    }
 }
 
 /// The path of an unknown or a forbidden member is that of its object, and the message names the member.
@@ -75,10 +38,7 @@ pub(super) fn lines<'a>(text: &str, violations: &'a [Violation]) -> Vec<Line<'a>
         .into_iter()
         .chain(text.match_indices('\n').map(|(at, _)| at + 1))
         .collect();
-    let mut locator = Locator {
-        text,
-        entries: HashMap::new(),
-    };
+    let mut locator = Locator::new(text);
     let mut lines = BTreeMap::new();
     let line = |index: usize, from: usize| {
         let rest = text[from..].lines().next().unwrap_or_default();
@@ -91,7 +51,7 @@ pub(super) fn lines<'a>(text: &str, violations: &'a [Violation]) -> Vec<Line<'a>
     };
     for violation in violations {
         let offset = place(violation)
-            .map(|path| locator.offset(&path))
+            .map(|path| locator.nearest_offset(&path))
             .or(broken_at)
             .unwrap_or(0);
         let index = starts.partition_point(|start| *start <= offset) - 1;

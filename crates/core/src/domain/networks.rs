@@ -118,7 +118,9 @@ impl Networks {
     pub fn endpoint(&self, text: &str) -> Result<Url, &'static str> {
         const NO_URL: &str = "the endpoint must be a URL such as https://cms.example.org/hooks/storybus";
         let url = Url::parse(text).map_err(|_| NO_URL)?;
-        if text.len().max(url.as_str().len()) > MAX_URL {
+        // A `^` counts as one character: stored endpoints were measured before the parser escaped it.
+        let escaped_len = url.as_str().len().saturating_sub(2 * text.matches('^').count());
+        if text.len().max(escaped_len) > MAX_URL {
             return Err("the endpoint's URL must have at most 2,000 characters");
         }
         // The parser drops line breaks and tabs, so the stored text would not be what is called.

@@ -6,4 +6,5 @@ mod document;
 mod findings;
 mod number;
 mod property;
+mod spans;
 mod syntax;

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use serde_json::value::RawValue;
 use storybus_protocol::id::{CorrelationId, MessageId};
 use storybus_protocol::time::{Millis, is_date_time};
 use uuid::Uuid;
@@ -60,7 +59,8 @@ pub struct Draft {
     timestamp: Option<String>,
     topic: Option<String>,
     originating_system: Option<Result<Value, String>>,
-    payload: Option<Result<Box<RawValue>, String>>,
+    /// As JSON text.
+    payload: Option<Result<String, String>>,
     extensions: Option<Result<BTreeMap<String, Value>, String>>,
 }
 
@@ -112,7 +112,7 @@ impl Draft {
     /// What the message says. Required.
     #[must_use]
     pub fn payload(mut self, payload: &(impl Serialize + ?Sized)) -> Self {
-        self.payload = Some(serde_json::value::to_raw_value(payload).map_err(|e| e.to_string()));
+        self.payload = Some(serde_json::to_string(payload).map_err(|e| e.to_string()));
         self
     }
 
@@ -227,10 +227,10 @@ impl Draft {
             timestamp: &timestamp,
             originating_system,
             topic: &topic,
-            payload,
-            extensions,
         };
-        let text = serde_json::to_string(&envelope).map_err(|e| invalid("payload", e.to_string()))?;
+        let text = envelope
+            .text(&payload, extensions.as_ref())
+            .map_err(|e| invalid("payload", e.to_string()))?;
         // Text from a PDF has these, and a bus takes them only as escapes.
         let bytes = text
             .replace('\u{fffe}', "\\ufffe")
@@ -253,7 +253,7 @@ impl Draft {
     }
 }
 
-/// The members in the order in which they are written.
+/// The members before `payload`, in the order in which they are written.
 #[derive(Serialize)]
 struct Envelope<'a> {
     som_version: &'a str,
@@ -265,9 +265,19 @@ struct Envelope<'a> {
     timestamp: &'a str,
     originating_system: Value,
     topic: &'a str,
-    payload: Box<RawValue>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    extensions: Option<BTreeMap<String, Value>>,
+}
+
+impl Envelope<'_> {
+    /// The payload is appended as text, because a `RawValue` cannot hold every JSON value.
+    fn text(&self, payload: &str, extensions: Option<&Extensions>) -> serde_json::Result<String> {
+        let members = serde_json::to_string(self)?;
+        let members = members.strip_suffix('}').unwrap_or(&members);
+        let extensions = match extensions {
+            Some(extensions) => format!(r#","extensions":{}"#, serde_json::to_string(extensions)?),
+            None => String::new(),
+        };
+        Ok(format!(r#"{members},"payload":{payload}{extensions}}}"#))
+    }
 }
 
 fn invalid(member: &'static str, reason: impl Into<String>) -> InvalidEnvelope {
@@ -312,11 +322,11 @@ fn checked_system(given: Option<Result<Value, String>>) -> Result<Value, Invalid
     Ok(system)
 }
 
-fn checked_payload(given: Option<Result<Box<RawValue>, String>>) -> Result<Box<RawValue>, InvalidEnvelope> {
+fn checked_payload(given: Option<Result<String, String>>) -> Result<String, InvalidEnvelope> {
     let payload = given
         .ok_or_else(|| invalid("payload", "it is missing"))?
         .map_err(|e| invalid("payload", e))?;
-    if payload.get().starts_with('{') {
+    if payload.starts_with('{') {
         Ok(payload)
     } else {
         wrong("payload", "it is an object")
@@ -324,13 +334,13 @@ fn checked_payload(given: Option<Result<Box<RawValue>, String>>) -> Result<Box<R
 }
 
 /// With a new id for each message, a retried snapshot could overtake its story's kill. `None`: it belongs to no story.
-fn derived_correlation_id(message_type: &str, payload: &RawValue) -> Result<Option<String>, InvalidEnvelope> {
+fn derived_correlation_id(message_type: &str, payload: &str) -> Result<Option<String>, InvalidEnvelope> {
     const OF_SOM: [&str; 6] = ["story.", "link.", "telling.", "delivery.", "skill.", "system."];
     #[derive(Deserialize)]
     struct OfStory {
         story_id: String,
     }
-    match serde_json::from_str(payload.get()) {
+    match serde_json::from_str(payload) {
         Ok(OfStory { story_id }) => Ok(Some(story_correlation_id(&story_id))),
         Err(_) if !OF_SOM.iter().any(|it| message_type.starts_with(it)) => Ok(None),
         Err(_) => wrong(

@@ -126,7 +126,7 @@ async fn everything_of_a_request_can_be_set() {
 }
 
 #[tokio::test]
-async fn headers_beyond_ascii_and_the_path_arrive_as_they_were_written() {
+async fn headers_beyond_ascii_arrive_as_written_and_the_path_is_escaped_once() {
     let server = Server::start(|_| answer(201, "")).await;
     let transport = made(&format!(
         r#"
@@ -134,7 +134,7 @@ async fn headers_beyond_ascii_and_the_path_arrive_as_they_were_written() {
         content_type = "text/plain; desk=Zürich"
         headers = {{ X-Desk = "Zürich" }}
         "#,
-        server.url("/orders^2")
+        server.url("/orders^2%5E3")
     ))
     .unwrap();
     for content_type in [None, Some("text/csv; desk=Genève")] {
@@ -149,7 +149,7 @@ async fn headers_beyond_ascii_and_the_path_arrive_as_they_were_written() {
             seen.header("content-type"),
             content_type.or(Some("text/plain; desk=Zürich"))
         );
-        assert_eq!(seen.target, "/orders^2", "see the note on url in Cargo.toml");
+        assert_eq!(seen.target, "/orders%5E2%5E3");
     }
 }
 

@@ -51,6 +51,18 @@ fn draft(case: &Value) -> Draft {
 }
 
 #[test]
+fn a_payload_may_have_the_member_that_serde_json_reserves() {
+    let payload = serde_json::json!({"a": {"$serde_json::private::RawValue": "1"}});
+    let draft = Draft::new("acme.note").system("ncs-1", "ncs").payload(&payload);
+    let built = draft.build(&HandClock::at(Duration::ZERO), &Ones).unwrap();
+    assert!(
+        built
+            .bytes
+            .ends_with(format!(r#","payload":{payload}}}"#).as_bytes())
+    );
+}
+
+#[test]
 fn envelopes() {
     for file in files("envelope") {
         let clock = HandClock::at(moment(text(&file.top["clock"])));
