@@ -73,7 +73,7 @@ def test_prometheus_loads_the_rules_and_every_query_has_data(storybus, tmp_path,
             bus.producer.publish(bus.example())
             wait_for(lambda: has_data("storybus_queue_oldest_seconds >= 1"))
             wait_for(
-                lambda: has_data('ALERTS{alertname="StorybusDeadLetters",name="demo consumer"}')
+                lambda: has_data('ALERTS{alertname="StorybusDeadLetters",name=~"c.+"}')
             )
 
             (retries,) = (panel for panel in DASHBOARD["panels"] if panel["title"] == "Retries")

@@ -110,7 +110,7 @@ pub struct ServeArgs {
     /// Let push endpoints be in these networks besides the public internet, also with http://. Such as 10.20.0.0/16,127.0.0.1
     #[arg(long, value_name = "NETWORKS", env = "STORYBUS_PUSH_ALLOW")]
     pub push_allow: Option<Networks>,
-    /// Let these networks read /metrics without a login, as this machine may. Such as 10.20.0.0/16
+    /// Let these networks read /metrics without a login, with the names of clients. Such as 10.20.0.0/16,127.0.0.1
     #[arg(long, value_name = "NETWORKS", env = "STORYBUS_METRICS_ALLOW")]
     pub metrics_allow: Option<Networks>,
     /// Push nothing to the consumers' endpoints; their messages wait. For a copy of a live bus

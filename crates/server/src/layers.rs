@@ -113,7 +113,8 @@ pub(crate) fn bearer_token(headers: &HeaderMap) -> Option<&str> {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct DirectPeer(pub(crate) IpAddr);
 
-/// Whether a request seems to have passed a proxy. A plain `proxy_pass` of nginx adds no header, but speaks HTTP/1.0.
+/// Whether a request seems to have passed a proxy. Not every proxy shows: nginx before 1.29.7 speaks HTTP/1.0, but a
+/// later one may add nothing.
 fn is_forwarded(request: &Request) -> bool {
     let is_of_proxy = |name: &HeaderName| {
         name.as_str().starts_with("x-forwarded-")

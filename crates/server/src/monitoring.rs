@@ -26,7 +26,7 @@ use tokio::time::{Instant, timeout};
 use crate::layers::{DirectPeer, bearer_token};
 use crate::metrics::Metrics;
 use crate::refusals;
-use crate::store_metrics;
+use crate::store_metrics::{self, Labels};
 
 /// How long the store may take to show that it works.
 const CHECK_TIME: Duration = Duration::from_secs(2);
@@ -41,7 +41,7 @@ pub(crate) struct Monitoring {
     pub(crate) certificate: Option<Certificate>,
     pub(crate) store: Store,
     pub(crate) metrics: Arc<Metrics>,
-    /// Besides loopback, these read the metrics without a login.
+    /// These read the metrics with their names, without a login.
     pub(crate) trusted_networks: Networks,
 }
 
@@ -85,13 +85,20 @@ async fn metrics(State(shared): State<Arc<Shared>>, request: Request) -> Respons
         trusted_networks,
     } = &shared.monitoring;
     let (request, _) = request.into_parts();
-    let is_trusted = |DirectPeer(peer): &DirectPeer| peer.is_loopback() || trusted_networks.contains(*peer);
-    if !request.extensions.get().is_some_and(is_trusted)
-        && let Err(refusal) = require_viewer(bus, &request.headers).await
-    {
-        return storybus_api::refuse(&request.method, request.uri.path(), refusal).map(Into::into);
-    }
-    match metrics.render(&store_metrics::read(bus, store, data, certificate.as_ref()).await) {
+    let peer = request.extensions.get().map(|DirectPeer(peer)| *peer);
+    let labels = if peer.is_some_and(|peer| trusted_networks.contains(peer)) {
+        Labels::Names
+    } else {
+        match require_viewer(bus, &request.headers).await {
+            Ok(()) => Labels::Names,
+            // A visitor behind a proxy on this machine can look like a local client.
+            Err(_) if peer.is_some_and(|peer| peer.is_loopback()) => Labels::Ids,
+            Err(refusal) => {
+                return storybus_api::refuse(&request.method, request.uri.path(), refusal).map(Into::into);
+            }
+        }
+    };
+    match metrics.render(&store_metrics::read(bus, store, data, certificate.as_ref(), labels).await) {
         Ok(text) => answer("/metrics", StatusCode::OK, METRICS_TYPE, text),
         Err(_) => refusals::internal().answer(&request.method, &request.uri),
     }

@@ -39,12 +39,30 @@ const PUSH_STATES: [(PushState, &str); 5] = [
     (PushState::Gone, "gone"),
 ];
 
+/// What the labels `name` and `workspace` have.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Labels {
+    Names,
+    /// For a reader who may not learn the vendors' names.
+    Ids,
+}
+
+impl Labels {
+    fn choose<'a>(self, name: &'a str, id: &'a str) -> &'a str {
+        match self {
+            Self::Names => name,
+            Self::Ids => id,
+        }
+    }
+}
+
 /// Reads them. `data` is the data directory.
 pub(crate) async fn read(
     bus: &Bus,
     store: &Store,
     data: &Path,
     certificate: Option<&Certificate>,
+    shown: Labels,
 ) -> Registry {
     let mut queues = Vec::new();
     let mut producers = Vec::new();
@@ -59,8 +77,8 @@ pub(crate) async fn read(
         .all(|has_all| *has_all == Ok(Ok(true)));
     let is_held = bus.is_held().await == Ok(true);
     let mut registry = Registry::with_prefix("storybus");
-    register_queues(&mut registry, &queues);
-    register_producers(&mut registry, &producers);
+    register_queues(&mut registry, &queues, shown);
+    register_producers(&mut registry, &producers, shown);
     register_refused_kills(&mut registry, &producers, &kills);
     let health = bus.health();
     register_certificate(&mut registry, health, certificate);
@@ -219,7 +237,7 @@ fn register_refused_kills(
     }
 }
 
-fn register_producers(registry: &mut Registry, producers: &[(Workspace, ProducerHealth)]) {
+fn register_producers(registry: &mut Registry, producers: &[(Workspace, ProducerHealth)], shown: Labels) {
     let refusals = Gauges::default();
     let help = "Publishes that were refused since the producer's last accepted message";
     registry.register("producer_refusals", help, refusals.clone());
@@ -241,8 +259,14 @@ fn register_producers(registry: &mut Registry, producers: &[(Workspace, Producer
         refusals.get_or_create(&labels).set(signed(count));
         silent.get_or_create(&labels).set(health.silent.into());
         labels.extend([
-            ("name", health.name.clone()),
-            ("workspace", workspace.name.clone()),
+            (
+                "name",
+                shown.choose(&health.name, health.client_id.as_str()).to_owned(),
+            ),
+            (
+                "workspace",
+                shown.choose(&workspace.name, workspace.id.as_str()).to_owned(),
+            ),
         ]);
         info.get_or_create(&labels).set(1);
     }
@@ -285,7 +309,7 @@ fn register_backup(registry: &mut Registry, health: BusHealth, now: storybus_cor
     }
 }
 
-fn register_queues(registry: &mut Registry, queues: &[Counted]) {
+fn register_queues(registry: &mut Registry, queues: &[Counted], shown: Labels) {
     let mut family = |name: &str, help: &str| {
         let family = Gauges::default();
         registry.register(name, help, family.clone());
@@ -334,7 +358,10 @@ fn register_queues(registry: &mut Registry, queues: &[Counted]) {
         set(&oldest, &[], status.oldest_age.unwrap_or_default().as_secs());
         set(
             &info,
-            &[("name", &connection.name), ("workspace", &workspace.name)],
+            &[
+                ("name", shown.choose(&connection.name, connection.id.as_str())),
+                ("workspace", shown.choose(&workspace.name, workspace.id.as_str())),
+            ],
             1,
         );
         let is_paused = matches!(&connection.role, Role::Consumer(consumer) if consumer.paused);

@@ -51,6 +51,24 @@ fn metrics_need_a_viewer_of_all_workspaces_behind_a_proxy() {
 }
 
 #[test]
+fn local_metrics_have_names_only_with_a_login() {
+    let (_home, bus) = with_bus(&["--demo"]);
+    let metrics = |token: &str| {
+        let login = format!("authorization: Bearer {token}\r\n");
+        bus.connect().ask("GET", "/metrics", &login, b"").unwrap().text
+    };
+    let named = metrics(bus.log_in(&bus.credentials, "operator").token());
+    assert!(named.contains(r#"name="demo consumer",workspace="demo""#) && named.contains("demo producer"));
+    for anonymous in [bus.connect().get("/metrics").text, metrics("wrong")] {
+        assert!(!anonymous.contains("demo"), "{anonymous}");
+        for kind in ["consumer", "producer"] {
+            let id = bus.text(&format!("/{kind}/client_id"));
+            assert!(anonymous.contains(&format!(r#"name="{id}",workspace="{}""#, bus.text("/tenant"))));
+        }
+    }
+}
+
+#[test]
 fn plans_and_lists_hide_the_key_in_a_push_url_and_an_export_keeps_it() {
     let (home, _bus) = with_bus(&["--no-push", "--push-allow", "127.0.0.1"]);
     let file = home.path("bus.toml").display().to_string();

@@ -174,7 +174,7 @@ fn the_public_url_is_what_clients_are_told() {
 
 #[test]
 fn names_reach_completions_and_metrics_as_text() {
-    let (home, bus) = with_bus(&["--demo"]);
+    let (home, bus) = with_bus(&["--demo", "--metrics-allow", "127.0.0.1"]);
     let odd = json(
         &home,
         &["consumers", "create", r#"$(a) "b\"#, "--visibility", "2m"],
