@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::ops::Bound;
-use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use rusqlite::Connection as Database;
@@ -24,6 +24,8 @@ pub(crate) struct Queue {
     id: i64,
     disabled: AtomicBool,
     paused: AtomicBool,
+    /// How often its consumer has lost a secret since the start. A receive ends when this changes.
+    revocations: AtomicU64,
     /// No live row lies before this position: what does is kept for its handle alone, or was
     /// purged.
     floor: AtomicI64,
@@ -36,6 +38,7 @@ impl Queue {
             id,
             disabled: AtomicBool::new(false),
             paused: AtomicBool::new(false),
+            revocations: AtomicU64::new(0),
             floor: AtomicI64::new(floor),
             signal: OnceLock::new(),
         }
@@ -66,7 +69,22 @@ impl Queue {
         }
     }
 
-    pub(crate) fn is_disabled(&self) -> bool {
+    /// Ends the receives that are under way, because one of them may have a deleted secret's token.
+    fn revoke(&self) {
+        self.revocations.fetch_add(1, Ordering::AcqRel);
+        self.signal().wake_all();
+    }
+
+    pub(crate) fn revocations(&self) -> u64 {
+        self.revocations.load(Ordering::Acquire)
+    }
+
+    /// Whether a receive that began after so many [revocations](Self::revocations) must end.
+    pub(crate) fn ends_receive(&self, revocations: u64) -> bool {
+        self.is_disabled() || self.revocations() != revocations
+    }
+
+    fn is_disabled(&self) -> bool {
         self.disabled.load(Ordering::Acquire)
     }
 
@@ -282,6 +300,10 @@ impl State {
             self.queues.insert(connection.id.clone(), queue);
         }
         if let (Some(queue), Role::Consumer(consumer)) = (self.queues.get(&connection.id), &connection.role) {
+            let earlier = self.connections.get(&connection.id);
+            if earlier.is_some_and(|earlier| connection.has_lost_secret_of(earlier)) {
+                queue.revoke();
+            }
             queue.set(connection.disabled, consumer.paused);
         }
         self.connections

@@ -235,6 +235,13 @@ impl Connection {
         }
     }
 
+    /// Whether a secret of its earlier entry was deleted.
+    #[must_use]
+    pub fn has_lost_secret_of(&self, earlier: &Self) -> bool {
+        let is_kept = |old: &Secret| self.secrets.iter().any(|secret| secret.id == old.id);
+        !earlier.secrets.iter().all(is_kept)
+    }
+
     /// Whether it is an admin of all workspaces that can log in. A bus always keeps one.
     #[must_use]
     pub fn can_administer(&self) -> bool {

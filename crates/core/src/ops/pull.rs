@@ -65,7 +65,7 @@ fn consumer_of(caller: &Caller) -> Result<(QueueKey, &Consumer), Refusal> {
 
 impl Bus {
     /// Receives up to ten messages. While the consumer is paused a receive waits as at an empty queue; it gets messages
-    /// as soon as the pause ends. When the consumer is disabled or deleted, a receive that waits ends at once.
+    /// as soon as the pause ends. When the consumer is disabled or deleted, or loses a secret, a receive that waits ends empty.
     ///
     /// # Errors
     ///

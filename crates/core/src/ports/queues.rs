@@ -46,8 +46,8 @@ pub trait Queues: Send + Sync {
     /// Receives messages. The list is empty if none came within the wait, or if the queue was
     /// deleted meanwhile.
     ///
-    /// A change of the consumer applies to receives that already wait. If it is disabled, they end
-    /// at once with an empty list. While it is paused, they wait and return no message.
+    /// A change of the consumer applies to receives that already wait. If it is disabled or loses a
+    /// secret, they end with an empty list. While it is paused, they wait and return no message.
     ///
     /// A receive ends an older one with the same attempt id that still waits; the older one returns
     /// an empty list at once. If both look into the queue at the same moment, both may return the

@@ -41,18 +41,31 @@ enum Gate {
     Open(Box<Connection>),
     /// The consumer is paused: the receive waits, and returns no messages.
     Paused,
-    /// The consumer does not exist or is disabled: the receive returns at once, without messages.
+    /// The consumer does not exist, is disabled, or has lost a secret since the receive began: the
+    /// receive returns at once, without messages.
     Closed,
 }
 
 impl SqsQueues {
-    async fn gate(&self, queue: &QueueKey) -> Result<Gate, StoreError> {
-        Ok(match self.consumer(queue).await? {
-            Some((connection, _)) if connection.disabled => Gate::Closed,
-            Some((_, consumer)) if consumer.paused => Gate::Paused,
-            Some((connection, _)) => Gate::Open(Box::new(connection)),
-            None => Gate::Closed,
-        })
+    /// The first call of a receive keeps the consumer's entry in `at_start`.
+    async fn gate(
+        &self,
+        queue: &QueueKey,
+        at_start: &mut Option<Box<Connection>>,
+    ) -> Result<Gate, StoreError> {
+        let Some((connection, consumer)) = self.consumer(queue).await? else {
+            return Ok(Gate::Closed);
+        };
+        let at_start = at_start.get_or_insert_with(|| Box::new(connection.clone()));
+        Ok(
+            if connection.disabled || connection.has_lost_secret_of(at_start) {
+                Gate::Closed
+            } else if consumer.paused {
+                Gate::Paused
+            } else {
+                Gate::Open(Box::new(connection))
+            },
+        )
     }
 
     pub(super) async fn receive_by(
@@ -60,9 +73,9 @@ impl SqsQueues {
         queue: &QueueKey,
         receive: &Receive,
     ) -> Result<Vec<Delivery>, StoreError> {
-        let mut left = receive.wait;
+        let (mut left, mut at_start) = (receive.wait, None);
         let consumer = loop {
-            match self.gate(queue).await? {
+            match self.gate(queue, &mut at_start).await? {
                 Gate::Closed => return Ok(Vec::new()),
                 Gate::Open(consumer) => break consumer,
                 Gate::Paused if left.is_zero() => return Ok(Vec::new()),
@@ -110,11 +123,14 @@ impl SqsQueues {
         }
         Box::pin(self.note_repeated(queue, &kept, receive.visibility)).await;
         let (handles, deliveries): (Vec<_>, Vec<_>) = kept.into_iter().unzip();
-        if left.is_zero() || deliveries.is_empty() || matches!(self.gate(queue).await?, Gate::Open(_)) {
+        if left.is_zero()
+            || deliveries.is_empty()
+            || matches!(self.gate(queue, &mut at_start).await?, Gate::Open(_))
+        {
             return Ok(deliveries);
         }
-        // The consumer was paused or disabled during the long poll: make the messages visible
-        // again.
+        // The consumer was paused or disabled during the long poll, or has lost a secret: make the
+        // messages visible again.
         self.hide(queue, &handles, Duration::ZERO).await?;
         Ok(Vec::new())
     }

@@ -20,8 +20,8 @@ async fn a_receive_whose_answer_was_lost_gets_the_same_messages() {
 }
 
 #[tokio::test]
-async fn a_receive_that_waited_through_a_pause_or_a_disabling_returns_its_messages() {
-    for is_pause in [true, false] {
+async fn a_receive_that_waited_through_a_pause_a_disabling_or_a_secrets_deletion_returns_its_messages() {
+    for change in ["pause", "disable", "delete the secret"] {
         let bus = Proxied::new().await;
         let world = &bus.world;
         let mut receive = RECEIVE;
@@ -39,9 +39,12 @@ async fn a_receive_that_waited_through_a_pause_or_a_disabling_returns_its_messag
                 .unwrap()
                 .unwrap();
             if let Role::Consumer(consumer) = &mut client.role {
-                consumer.paused = is_pause;
+                consumer.paused = change == "pause";
             }
-            client.disabled = !is_pause;
+            client.disabled = change == "disable";
+            if change == "delete the secret" {
+                client.secrets.clear();
+            }
             client.version += 1;
             let audit = sample::audit("consumer.update", &[], world.now());
             world.connections().update(&client, &audit).await.unwrap();
@@ -49,7 +52,7 @@ async fn a_receive_that_waited_through_a_pause_or_a_disabling_returns_its_messag
         };
         let ports = bus.ports();
         let (received, ()) = tokio::join!(ports.queues.receive(&bus.queue, &receive), switch_off);
-        assert_eq!(received.unwrap(), []);
+        assert_eq!(received.unwrap(), [], "{change}");
         assert_eq!(world.counts(&bus.queue).await.visible, 1);
     }
 }

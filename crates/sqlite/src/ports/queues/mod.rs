@@ -25,7 +25,7 @@ use storybus_core::ports::{Queues, StoreError};
 use self::handle::Handle;
 use self::offer::Offer;
 use self::open::OpenQueue;
-use self::receive::Taken;
+use self::receive::{Request, Taken};
 use self::settle::Settle;
 use self::signal::Attempt;
 use self::tickets::{Hidden, Ticket};
@@ -49,17 +49,12 @@ impl SqliteQueues {
     }
 
     /// One look into the queue. A receive that finds nothing and `waits` leaves an offer.
-    async fn take(
-        &self,
-        id: i64,
-        receive: &Receive,
-        waits: bool,
-    ) -> Result<(Taken, Option<Offer>), StoreError> {
-        let (receive, writer) = (receive.clone(), self.inner.writer.clone());
+    async fn take(&self, request: &Request, waits: bool) -> Result<(Taken, Option<Offer>), StoreError> {
+        let (id, request, writer) = (request.queue, request.clone(), self.inner.writer.clone());
         let look = move |state: &mut State| {
-            let taken = receive::take(state, id, &receive, &writer)?;
+            let taken = receive::take(state, &request, &writer)?;
             let waits = waits && matches!(taken, Taken::Nothing);
-            Ok((taken, waits.then(|| Offer::make(state, id, receive, writer))))
+            Ok((taken, waits.then(|| Offer::make(state, request, writer))))
         };
         // Whoever leaves before its turn passes on what it may have been woken for.
         self.inner
@@ -172,6 +167,11 @@ impl Queues for SqliteQueues {
         let Some(queue) = self.inner.registry.queue(key) else {
             return Ok(Vec::new());
         };
+        let request = Request {
+            queue: queue.id(),
+            receive: receive.clone(),
+            revocations: queue.revocations(),
+        };
         let signal = queue.signal();
         let _waiting = (!receive.wait.is_zero()).then(|| signal.enter());
         let attempt = receive.attempt.as_deref().map(|name| signal.attempt(name));
@@ -182,9 +182,9 @@ impl Queues for SqliteQueues {
             let paused = queue.is_paused();
             let looked = match served.take() {
                 Some(taken) => Result::map(taken, |taken| (taken, None)),
-                None if signal.is_closed() || queue.is_disabled() => break,
+                None if signal.is_closed() || queue.ends_receive(request.revocations) => break,
                 None if paused => Ok((Taken::Nothing, None)),
-                None => self.take(queue.id(), receive, clock.now() < deadline).await,
+                None => self.take(&request, clock.now() < deadline).await,
             };
             let mut offer = match looked {
                 Ok((Taken::Nothing, offer)) => offer,

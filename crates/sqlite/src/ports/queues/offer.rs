@@ -3,10 +3,9 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use storybus_core::ports::StoreError;
-use storybus_core::ports::queues::Receive;
 use tokio::sync::oneshot;
 
-use super::receive::{Taken, take};
+use super::receive::{Request, Taken, take};
 use crate::write::applier::job::Answer;
 use crate::write::writer::parked::Waiter;
 use crate::write::writer::{State, Writer, answered};
@@ -26,12 +25,12 @@ pub(super) struct Offer {
 
 impl Offer {
     /// Parks a receive that has just found nothing.
-    pub(super) fn make(state: &mut State, queue: i64, receive: Receive, writer: Writer) -> Self {
+    pub(super) fn make(state: &mut State, request: Request, writer: Writer) -> Self {
+        let queue = request.queue;
         let (reply, answer) = oneshot::channel();
         let slot = Arc::new(Mutex::new(Some((writer, reply))));
         let parked = Standing {
-            queue,
-            receive,
+            request,
             slot: Arc::clone(&slot),
         };
         state.parked(queue).add(Box::new(parked));
@@ -58,8 +57,7 @@ impl Drop for Offer {
 
 /// The writer's end.
 struct Standing {
-    queue: i64,
-    receive: Receive,
+    request: Request,
     slot: Slot,
 }
 
@@ -69,7 +67,7 @@ impl Waiter<State> for Standing {
     }
 
     fn attempt(&self) -> Option<&str> {
-        self.receive.attempt.as_deref()
+        self.request.receive.attempt.as_deref()
     }
 
     fn serve(&self, state: &mut State) -> bool {
@@ -77,7 +75,7 @@ impl Waiter<State> for Standing {
         let Some((writer, _)) = &*slot else {
             return true;
         };
-        let taken = take(state, self.queue, &self.receive, writer);
+        let taken = take(state, &self.request, writer);
         if matches!(taken, Ok(Taken::Nothing)) {
             return false;
         }

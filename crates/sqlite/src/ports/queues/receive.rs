@@ -24,10 +24,21 @@ pub(crate) enum Taken {
     Again,
 }
 
+/// A receive at a queue.
+#[derive(Clone)]
+pub(crate) struct Request {
+    pub(crate) queue: i64,
+    pub(crate) receive: Receive,
+    /// The queue's count of revocations when the receive began.
+    pub(crate) revocations: u64,
+}
+
 /// Takes up to `receive.max` messages.
-pub(crate) fn take(state: &mut State, id: i64, receive: &Receive, writer: &Writer) -> Result<Taken, Failure> {
+pub(crate) fn take(state: &mut State, request: &Request, writer: &Writer) -> Result<Taken, Failure> {
+    let (id, receive) = (request.queue, &request.receive);
     // It may have been changed since the receive looked.
-    let is_open = |open: &OpenQueue<'_>| !open.queue.is_disabled() && !open.queue.is_paused();
+    let is_open =
+        |open: &OpenQueue<'_>| !open.queue.ends_receive(request.revocations) && !open.queue.is_paused();
     let Some(mut queue) = OpenQueue::new(state, id)?.filter(is_open) else {
         return Ok(Taken::Nothing);
     };

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
-use storybus_core::domain::connection::Role;
+use storybus_core::domain::connection::{Connection, Role};
 use storybus_core::domain::delivery::{Delivery, QueueCounts, QueueKey, Settled};
 use storybus_core::domain::time::Millis;
 use storybus_core::ports::queues::Receive;
@@ -14,11 +14,12 @@ use super::queue::Queue;
 
 impl Memory {
     /// Receives what is there; and when something hidden comes back. `None`: there is no such queue, or its consumer is
-    /// disabled.
+    /// disabled, or has lost a secret of its entry `at_start`.
     fn receive_now(
         &self,
         key: &QueueKey,
         receive: &Receive,
+        at_start: &Connection,
         now: Millis,
     ) -> Option<(Vec<Delivery>, Option<Millis>)> {
         let mut state = self.lock();
@@ -26,7 +27,7 @@ impl Memory {
         state.next += 10;
         state.queues.get(key)?;
         let connection = state.connections.get(&key.consumer)?;
-        if connection.disabled {
+        if connection.disabled || connection.has_lost_secret_of(at_start) {
             return None;
         }
         if let Role::Consumer(consumer) = &connection.role
@@ -80,11 +81,14 @@ impl Memory {
 impl Queues for Memory {
     async fn receive(&self, queue: &QueueKey, receive: &Receive) -> Result<Vec<Delivery>, StoreError> {
         let deadline = self.clock.now().plus(receive.wait);
+        let Some(at_start) = self.lock().connections.get(&queue.consumer).cloned() else {
+            return Ok(Vec::new());
+        };
         let mine = self.begin_attempt(queue, receive);
         loop {
             let seen = self.changes();
             let now = self.clock.now();
-            let Some((received, next)) = self.receive_now(queue, receive, now) else {
+            let Some((received, next)) = self.receive_now(queue, receive, &at_start, now) else {
                 return Ok(Vec::new());
             };
             if mine.is_some() && !received.is_empty() {

@@ -18,6 +18,7 @@ behaviours![
     a_deletion_ends_a_waiting_receive needs Time,
     a_disabled_consumer_receives_nothing,
     disabling_ends_a_waiting_receive needs Time,
+    only_a_lost_secret_ends_a_waiting_receive needs Time,
     a_paused_consumer_receives_nothing,
     a_waiting_receive_of_a_paused_consumer_waits_on needs Time,
     a_pause_that_ends_lets_a_waiting_receive_go_on needs Time,
@@ -131,6 +132,29 @@ async fn disabling_ends_a_waiting_receive(world: &mut World) {
     assert!(received.is_empty());
     assert_eq!(world.now(), before);
     assert_eq!(world.counts(&queue).await.visible, 1);
+}
+
+/// The message that comes then has used none of its receives. A new secret ends no receive.
+async fn only_a_lost_secret_ends_a_waiting_receive(world: &mut World) {
+    let queue = world.queue().await;
+    for (number, is_lost) in [(1, false), (2, true)] {
+        let change_secrets = async {
+            world.clock.until_asleep(1).await;
+            let mut consumer = world.connections().get(&queue.consumer).await.unwrap().unwrap();
+            consumer.version += 1;
+            let mut secret = consumer.secrets[0].clone();
+            secret.id = format!("s-new{number}").parse().unwrap();
+            consumer.secrets.truncate(usize::from(!is_lost));
+            consumer.secrets.push(secret);
+            update(world, &consumer).await.unwrap();
+            world.send_to(&queue, number, number).await;
+        };
+        let (before, wait) = (world.now(), waiting());
+        let (received, ()) = futures::join!(world.receive_as(&queue, &wait), change_secrets);
+        assert_eq!((received.is_empty(), world.now()), (is_lost, before));
+    }
+    let left = world.receive(&queue, 10).await;
+    assert_eq!((numbers(&left), left[0].receive_count), (vec![2], 1));
 }
 
 /// Neither anew nor by a repetition.
