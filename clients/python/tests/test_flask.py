@@ -2,6 +2,7 @@
 
 import contextlib
 import threading
+import time
 
 import psycopg
 import pytest
@@ -87,6 +88,31 @@ def test_threads_may_not_commit_a_shared_session(
     with refusal if is_refused else contextlib.nullcontext():
         consumer.run(handle, **options)
     assert len(effects(postgres)) == (0 if is_refused else 2)
+
+
+def test_a_session_stays_shared_after_a_late_handler_has_ended(bus, site, postgres):
+    (_, db), consumer = site, Consumer(**bus.consumer.login)
+    has_written, has_rolled_back, seen = threading.Event(), threading.Event(), []
+    for name in "ab":
+        bus.producer.publish(story(name).body)
+
+    def handle(message):
+        seen.append(message)
+        if len(seen) == 1:
+            has_written.wait(60)
+            db.session.rollback()
+            has_rolled_back.set()
+            return
+        store(db.session, message)
+        has_written.set()
+        has_rolled_back.wait(60)
+        # The late handler returns meanwhile.
+        time.sleep(0.2)
+        consumer.stop()
+        db.session.commit()
+
+    with pytest.raises(TransactionError, match="app_context"):
+        consumer.run(handle, handler_timeout=2)
 
 
 @pytest.mark.parametrize("commits_each", [True, False])

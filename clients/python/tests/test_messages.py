@@ -53,6 +53,10 @@ def test_the_messages_of_a_story_share_their_correlation_id():
     assert first.correlation_id == "8b49babb-e678-5c2d-bc99-5a65f8753d8b"
     assert create({"story_id": "other"}).correlation_id != first.correlation_id
     assert create({}, cause=first).correlation_id == first.correlation_id
+    own, nameless = create({"story_id": "own"}, correlation_id=new_id()), create({})
+    assert create({"story_id": "ferry-strike"}, cause=own).correlation_id == first.correlation_id
+    assert create({"story_id": "own"}, cause=own).correlation_id == own.correlation_id
+    assert create({"story_id": "own"}, cause=nameless).correlation_id == nameless.correlation_id
     assert create({}).correlation_id != create({}).correlation_id
     with pytest.raises(InvalidMessage, match="correlation_id"):
         Message.create("telling.ended", {}, system=SYSTEM)

@@ -53,6 +53,41 @@ def test_a_handler_that_catches_a_deadlock_commits_nothing(mysql, autocommit):
     assert inbox.handle(db, message, print) and db.get_autocommit() == autocommit
 
 
+def test_a_handler_that_catches_a_changed_row_commits_nothing(mysql):
+    db, message = connect_mysql(mysql), story()
+    if "MariaDB" not in db.get_server_info():
+        pytest.skip("only MariaDB has innodb_snapshot_isolation")
+    inbox.create_table(db)
+    outside(mysql, "CREATE TABLE t (id INT PRIMARY KEY, n INT)", "INSERT INTO t VALUES (1, 0)")
+    run(db, "SET innodb_snapshot_isolation = ON")
+
+    def handler(tx, _):
+        run(tx, "SELECT n FROM t")
+        outside(mysql, "UPDATE t SET n = 1")
+        with pytest.raises(pymysql.OperationalError, match="1020"):
+            run(tx, "SELECT n FROM t FOR UPDATE")
+        run(tx, "INSERT INTO t VALUES (2, 0)")
+
+    with pytest.raises(TransactionError, match="1020"):
+        inbox.handle(db, message, handler)
+    assert outside(mysql, "SELECT id FROM t") == [(1,)]
+    assert inbox.handle(db, message, print)
+
+
+def test_a_transaction_is_seen_behind_a_proxy_that_answers_settings_itself(mysql):
+    db = connect_mysql(mysql, autocommit=True)
+    inbox.create_table(db)
+    # ProxySQL accepts SET TRANSACTION at any time, where the server would refuse it.
+    query = db.query
+    db.query = lambda sql, *more: query("DO 0" if "SET TRANSACTION" in sql else sql, *more)
+    db.begin()
+    assert enqueue(db, story())
+    with pytest.raises(TransactionError, match="in a transaction already"):
+        inbox.handle(db, story(), print)
+    db.rollback()
+    assert outside(mysql, "SELECT 1 FROM storybus_outgoing") == []
+
+
 def test_a_table_is_never_created_inside_a_transaction(mysql):
     db = connect_mysql(mysql)
     assert enqueue(db, story())

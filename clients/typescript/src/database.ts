@@ -252,7 +252,8 @@ async function rejectIfCommitted(driver: Driver, row: Value[], cause: unknown): 
 
 function rolledBack(): Error {
   return new TransactionError(
-    "the handler has rolled back, or has caught a deadlock: to skip a message, return or throw Reject",
+    "the handler has rolled back, or has caught a deadlock or MariaDB's error 1020: to skip a" +
+      " message, return or throw Reject",
   );
 }
 

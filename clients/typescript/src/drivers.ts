@@ -89,8 +89,8 @@ type Body = (driver: Driver, transaction: unknown) => Promise<void>;
 
 type SqliteStatement = ReturnType<SqliteDatabase["prepare"]>;
 
-/** MySQL's code for a setting that cannot change inside a transaction. */
-const IN_TRANSACTION = 1568;
+/** SERVER_STATUS_IN_TRANS, among the status flags of MySQL's answers. */
+const IN_TRANSACTION = 1;
 const HAS_AUTOCOMMIT = "SELECT 1 FROM DUAL WHERE @@autocommit";
 
 const prepared = new WeakMap<SqliteDatabase, Map<string, SqliteStatement>>();
@@ -287,10 +287,13 @@ class MySql extends Driver {
     return count;
   }
 
+  /** A statement without rows gives one row with the status flags of its answer. */
   async rows(sql: string, values: Value[]): Promise<unknown[]> {
-    const rows = await this.#query(sql, values);
-    if (!Array.isArray(rows)) throw unsupported();
-    return rows;
+    const result = await this.#query(sql, values);
+    if (Array.isArray(result)) return result;
+    const { serverStatus } = Object(result);
+    if (typeof serverStatus !== "number") throw unsupported();
+    return [[serverStatus]];
   }
 
   /** Texts and bytes go as hexadecimal digits, which no character set or option changes. */
@@ -471,15 +474,10 @@ export function* hasTransaction(driver: Driver): Work<boolean> {
   return driver.isOpen ?? (yield* driver.isMySql ? probeMySqlTransaction() : probeTransaction());
 }
 
-/** MySQL has no variable that says so. */
+/** MySQL has no variable that says so, but each of its answers has a flag. */
 function* probeMySqlTransaction(): Work<boolean> {
-  try {
-    yield ["SET TRANSACTION READ WRITE"];
-    return false;
-  } catch (error) {
-    if (Object(error).errno !== IN_TRANSACTION) throw error;
-    return true;
-  }
+  const [flags] = (yield* firstRow("DO 0")) ?? [];
+  return (Number(flags) & IN_TRANSACTION) !== 0;
 }
 
 /** A local setting outlives its statement only in a transaction. */

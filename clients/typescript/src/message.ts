@@ -25,8 +25,9 @@ export interface MessageOptions {
   /** The message that led to this one. */
   cause?: Message | undefined;
   /**
-   * Consumers get messages in order only if this is the same. By default the cause's, or else one
-   * that is derived from the payload's `story_id`. A message without either needs it.
+   * Consumers get messages in order only if this is the same. By default it is the cause's, unless
+   * the two name different stories. Otherwise it is derived from the payload's `story_id`. A message
+   * without either needs it.
    */
   correlationId?: string | undefined;
   messageId?: string | undefined;
@@ -79,7 +80,7 @@ export class Message {
       som_version: "1.0.0",
       message_id: options.messageId ?? newId(),
       correlation_id:
-        options.correlationId ?? cause?.correlationId ?? derivedId(messageType, payload),
+        options.correlationId ?? inheritedId(cause, payload) ?? derivedId(messageType, payload),
       ...(cause && { causation_id: cause.messageId }),
       message_type: messageType,
       timestamp: typeof timestamp === "string" ? timestamp : timestamp.toJSON(),
@@ -238,6 +239,13 @@ export function snapshotAfter(
   // The members of a later minor version are valid only under its number.
   if (before.som_version === next.envelope.som_version) return next;
   return new Message({ ...next.envelope, som_version: before.som_version });
+}
+
+/** The id of another story would take this message out of its own story's order. */
+function inheritedId(cause: Message | undefined, payload: unknown): string | undefined {
+  const [first, second] = [cause?.payload, payload].map((it) => Object(it).story_id);
+  const areDifferent = typeof first === "string" && typeof second === "string" && first !== second;
+  return areDifferent ? undefined : cause?.correlationId;
 }
 
 /** With a new id for each message, a retried snapshot could overtake its story's kill. */

@@ -82,6 +82,12 @@ test("the messages of a story share their correlation_id", () => {
   assert.equal(first.correlationId, "8b49babb-e678-5c2d-bc99-5a65f8753d8b");
   assert.notEqual(create({ story_id: "other" }).correlationId, first.correlationId);
   assert.equal(create({}, { cause: first }).correlationId, first.correlationId);
+  const own = create({ story_id: "own" }, { correlationId: create({}).correlationId });
+  const nameless = create({});
+  const caused = (story_id, cause) => create({ story_id }, { cause }).correlationId;
+  assert.equal(caused("ferry-strike", own), first.correlationId);
+  assert.equal(caused("own", own), own.correlationId);
+  assert.equal(caused("own", nameless), nameless.correlationId);
   assert.notEqual(create({}).correlationId, create({}).correlationId);
   assert.throws(() => Message.create("telling.ended", {}, { system }), /correlationId/);
 });

@@ -57,6 +57,20 @@ for (const autocommit of [0, 1]) {
   });
 }
 
+test("a transaction is seen behind a proxy that answers settings itself", async (t) => {
+  const { db, outside } = await open(t);
+  await inbox.createTable(db);
+  // ProxySQL accepts SET TRANSACTION at any time, where the server would refuse it.
+  const query = db.query.bind(db);
+  db.query = (it) => query(it.sql.startsWith("SET TRANSACTION") ? "DO 0" : it);
+  await assert.rejects(enqueue(db, story()), /no open transaction/);
+  await db.beginTransaction();
+  assert(await enqueue(db, story()));
+  await assert.rejects(inbox.handle(db, story(), nothing), /transaction/);
+  await db.rollback();
+  assert.deepEqual(await numbers(outside), []);
+});
+
 test("a table is never created inside a transaction", async (t) => {
   const { pool, db, outside } = await open(t);
   await db.beginTransaction();

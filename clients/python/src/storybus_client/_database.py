@@ -260,8 +260,8 @@ async def _reject_if_committed(database: Database, key: tuple[str, str], recorde
 
 def _rolled_back() -> TransactionError:
     return TransactionError(
-        "the handler has rolled back, or has caught a deadlock: to skip a message, return or raise"
-        " Reject"
+        "the handler has rolled back, or has caught a deadlock or MariaDB's error 1020: to skip a"
+        " message, return or raise Reject"
     )
 
 

@@ -21,9 +21,10 @@ from ._runtime import Runtime, uninterrupted
 _NO_TRANSACTION = (0, 4)
 # The SQLSTATE of a write on a standby.
 _READ_ONLY = "25006"
-# MySQL's codes for the same, and for a setting that cannot change inside a transaction.
+# MySQL's codes for the same.
 _MYSQL_READ_ONLY = (1290, 1792, 1836)
-_MYSQL_IN_TRANSACTION = 1568
+# SERVER_STATUS_IN_TRANS, among the status flags of MySQL's answers.
+_MYSQL_IN_TRANSACTION = 1
 # How long a cancellation waits for a server to begin or end a transaction. It may never answer.
 _CANCEL_SECONDS = 10
 _IS_ASYNC = (
@@ -350,14 +351,9 @@ class _MySql(Database):
         return await self._fetch(cursor, sql.replace("?", "%s"), bound)
 
     async def is_open(self) -> bool:
-        # MySQL has no variable that says so, and the driver's flag misses a SELECT.
-        try:
-            await self.query("SET TRANSACTION READ WRITE")
-        except Exception as error:
-            if mysql_code(error) != _MYSQL_IN_TRANSACTION:
-                raise
-            return True
-        return False
+        # The driver keeps the flags only of an answer without rows, so they miss a SELECT.
+        await self.query("DO 0")
+        return bool(self.connection.server_status & _MYSQL_IN_TRANSACTION)
 
     async def is_transactional(self) -> bool:
         return not await self._has_mysql_autocommit() or await self.is_open()
@@ -521,7 +517,7 @@ _DRIVERS: dict[str, type[Database]] = {
     "total_changes": _Sqlite,
     "get_dsn_parameters": _Psycopg2,
     "add_notice_handler": _Psycopg,
-    "get_server_info": _MySql,
+    "server_status": _MySql,
 }
 # How to take a connection from a pool, and how to return it if not by closing it.
 _POOLS = {"getconn": "putconn", "acquire": "release", "connect": None, "__call__": None}

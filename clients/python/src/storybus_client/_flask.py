@@ -33,19 +33,18 @@ class SessionGuard:
 
     def __init__(self, *, is_concurrent: bool) -> None:
         self.session = _listened_session()
-        self._is_concurrent = is_concurrent
+        #: A handler that has reached its time limit goes on, next to the following one. It may
+        #: roll back that one's work and end, so the session stays shared after the overlap.
+        self.is_shared = is_concurrent
         self._calls: set[_Call] = set()
-
-    @property
-    def is_shared(self) -> bool:
-        """A handler that has reached its time limit goes on, next to the following one."""
-        return self._is_concurrent or len(self._calls) > 1
 
     def call(self, handler: Callable[[], Exception | None]) -> Exception | None:
         """Returns the handler's failure. Raises what must end `run`."""
         if self.session is None:
             return handler()
         self._calls.add(call := _Call(self))
+        if len(self._calls) > 1:
+            self.is_shared = True
         token = _call.set(call)
         try:
             had_writes = self.is_shared or _has_writes(self.session)

@@ -71,8 +71,9 @@ class Message:
         """Builds the envelope around a payload.
 
         Consumers get messages in order only if they have the same `correlation_id`. A message takes
-        that of its `cause`, or else one that is derived from the payload's `story_id`. Without any
-        of these, a type of SOM raises InvalidMessage, and a type of your own gets a new id.
+        that of its `cause`, unless the two name different stories. Otherwise the id is derived from
+        the payload's `story_id`. Without any of these, a type of SOM raises InvalidMessage, and a
+        type of your own gets a new id.
         """
         envelope: dict[str, Any] = {
             "som_version": "1.0.0",
@@ -86,7 +87,9 @@ class Message:
         }
         if correlation_id is None:
             envelope["correlation_id"] = (
-                cause.correlation_id if cause else _derived_id(message_type, payload)
+                cause.correlation_id
+                if cause and not _are_different_stories(cause.payload, payload)
+                else _derived_id(message_type, payload)
             )
         if cause:
             envelope["causation_id"] = cause.message_id
@@ -228,12 +231,24 @@ def snapshot_after(
     return Message({**message.envelope, "som_version": version})
 
 
+def _story_id(payload: object) -> str | None:
+    story_id = payload.get("story_id") if isinstance(payload, Mapping) else None
+    if isinstance(story_id, UUID):
+        return str(story_id)
+    return story_id if isinstance(story_id, str) else None
+
+
+def _are_different_stories(first: object, second: object) -> bool:
+    ids = _story_id(first), _story_id(second)
+    return None not in ids and ids[0] != ids[1]
+
+
 def _derived_id(message_type: object, payload: object) -> str:
     """With a new id for each message, a retried snapshot could overtake its story's kill."""
     if not isinstance(payload, Mapping):
         raise InvalidMessage("payload must be a mapping")
-    story_id = payload.get("story_id")
-    if not isinstance(story_id, str | UUID):
+    story_id = _story_id(payload)
+    if story_id is None:
         if str(message_type) not in SCHEMA_OF_TYPE:
             return new_id()
         raise InvalidMessage(
@@ -241,7 +256,7 @@ def _derived_id(message_type: object, payload: object) -> str:
             " cause: consumers get messages in order only if that id is the same"
         )
     try:
-        return story_correlation_id(story_id if isinstance(story_id, str) else str(story_id))
+        return story_correlation_id(story_id)
     except UnicodeError:
         raise InvalidMessage("the story_id is not valid Unicode") from None
 

@@ -33,6 +33,8 @@ pub struct Cause {
     pub message_id: String,
     /// Its `correlation_id`.
     pub correlation_id: String,
+    /// The `story_id` of its payload, if that has one.
+    pub story_id: Option<String>,
 }
 
 /// An envelope that is being made. Everything is checked by [`build`](Self::build), which says what is wrong by the member's name.
@@ -55,7 +57,7 @@ pub struct Draft {
     message_type: String,
     message_id: Option<String>,
     correlation_id: Option<String>,
-    causation_id: Option<String>,
+    cause: Option<Cause>,
     timestamp: Option<String>,
     topic: Option<String>,
     originating_system: Option<Result<Value, String>>,
@@ -79,7 +81,13 @@ impl Built {
     /// As what another message is caused by.
     #[must_use]
     pub fn cause(&self) -> Cause {
+        #[derive(Deserialize)]
+        struct WithPayload {
+            payload: OfStory,
+        }
+        let envelope = serde_json::from_slice::<WithPayload>(&self.bytes).ok();
         Cause {
+            story_id: envelope.map(|it| it.payload.story_id),
             message_id: self.message_id.to_string(),
             correlation_id: self.correlation_id.to_string(),
         }
@@ -145,12 +153,11 @@ impl Draft {
         self
     }
 
-    /// What this message follows from: it takes over its `correlation_id`, and names its `message_id` as `causation_id`.
+    /// What this message follows from. The message names it as `causation_id`, and takes over its
+    /// `correlation_id` unless the two name different stories.
     #[must_use]
     pub fn caused_by(mut self, cause: &Cause) -> Self {
-        self.causation_id = Some(cause.message_id.clone());
-        self.correlation_id
-            .get_or_insert_with(|| cause.correlation_id.clone());
+        self.cause = Some(cause.clone());
         self
     }
 
@@ -207,22 +214,35 @@ impl Draft {
         let originating_system = checked_system(self.originating_system)?;
         let payload = checked_payload(self.payload)?;
         let extensions = checked_extensions(self.extensions)?;
-        let correlation_id = match self.correlation_id {
-            Some(given) => given,
-            None => derived_correlation_id(&self.message_type, &payload)?.unwrap_or_else(new_id),
+        let story_id = serde_json::from_str(&payload).ok().map(|it: OfStory| it.story_id);
+        // The id of another story would take this message out of its own story's order.
+        let inherited = self
+            .cause
+            .as_ref()
+            .filter(|cause| match (&cause.story_id, &story_id) {
+                (Some(of_cause), Some(own)) => of_cause == own,
+                _ => true,
+            });
+        let correlation_id = match (self.correlation_id, inherited) {
+            (Some(given), _) => given,
+            (None, Some(cause)) => cause.correlation_id.clone(),
+            (None, None) => {
+                derived_correlation_id(&self.message_type, story_id.as_deref())?.unwrap_or_else(new_id)
+            }
         };
+        let causation_id = self.cause.as_ref().map(|cause| cause.message_id.as_str());
         let ids = (
             parsed("message_id", &message_id)?,
             parsed("correlation_id", &correlation_id)?,
         );
-        if let Some(id) = &self.causation_id {
+        if let Some(id) = causation_id {
             parsed::<MessageId>("causation_id", id)?;
         }
         let envelope = Envelope {
             som_version: self.som_version.as_deref().unwrap_or(SOM_VERSION),
             message_id: &message_id,
             correlation_id: &correlation_id,
-            causation_id: self.causation_id.as_deref(),
+            causation_id,
             message_type: &self.message_type,
             timestamp: &timestamp,
             originating_system,
@@ -251,6 +271,12 @@ impl Draft {
             correlation_id: ids.1,
         })
     }
+}
+
+/// A payload that names a story.
+#[derive(Deserialize)]
+struct OfStory {
+    story_id: String,
 }
 
 /// The members before `payload`, in the order in which they are written.
@@ -334,16 +360,15 @@ fn checked_payload(given: Option<Result<String, String>>) -> Result<String, Inva
 }
 
 /// With a new id for each message, a retried snapshot could overtake its story's kill. `None`: it belongs to no story.
-fn derived_correlation_id(message_type: &str, payload: &str) -> Result<Option<String>, InvalidEnvelope> {
+fn derived_correlation_id(
+    message_type: &str,
+    story_id: Option<&str>,
+) -> Result<Option<String>, InvalidEnvelope> {
     const OF_SOM: [&str; 6] = ["story.", "link.", "telling.", "delivery.", "skill.", "system."];
-    #[derive(Deserialize)]
-    struct OfStory {
-        story_id: String,
-    }
-    match serde_json::from_str(payload) {
-        Ok(OfStory { story_id }) => Ok(Some(story_correlation_id(&story_id))),
-        Err(_) if !OF_SOM.iter().any(|it| message_type.starts_with(it)) => Ok(None),
-        Err(_) => wrong(
+    match story_id {
+        Some(story_id) => Ok(Some(story_correlation_id(story_id))),
+        None if !OF_SOM.iter().any(|it| message_type.starts_with(it)) => Ok(None),
+        None => wrong(
             "correlation_id",
             "the payload has no story_id as a string, so give the story's correlation_id or a cause: \
              consumers get messages in order only if that id is the same",

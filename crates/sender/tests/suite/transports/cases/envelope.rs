@@ -32,6 +32,7 @@ fn draft(case: &Value) -> Draft {
         draft = draft.caused_by(&Cause {
             message_id: text(&follow["message_id"]).to_owned(),
             correlation_id: text(&follow["correlation_id"]).to_owned(),
+            story_id: None,
         });
     }
     for (name, value) in input {
@@ -119,4 +120,18 @@ fn envelopes() {
         }
         told(&file, ran);
     }
+}
+
+#[test]
+fn a_cause_from_another_story_does_not_pass_on_its_correlation_id() {
+    use storybus_sender::ports::{SystemClock, SystemRandom};
+    let draft = |story: &str| {
+        let payload = serde_json::json!({ "story_id": story });
+        Draft::new("acme.x").system("desk", "ncs").payload(&payload)
+    };
+    let build = |draft: Draft| draft.build(&SystemClock, &SystemRandom).unwrap();
+    let own = build(draft("own").correlation_id("0199a1c4-7a2e-7b31-8c55-4d2f9e6a1b08"));
+    let caused = |story| build(draft(story).caused_by(&own.cause())).correlation_id;
+    assert_eq!(caused("own"), own.correlation_id);
+    assert_eq!(caused("other"), build(draft("other")).correlation_id);
 }
