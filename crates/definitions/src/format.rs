@@ -203,6 +203,20 @@ pub(super) fn parse(text: &str) -> Result<File, String> {
     if text.trim_start().starts_with('{') {
         return serde_json::from_str(text).map_err(|error| toml_error::wrong_type(&error.to_string()));
     }
+    // No TOML begins with a slash, or has a brace as its first character after the comments.
+    let mut uncommented = text
+        .lines()
+        .map(str::trim)
+        .filter(|line| !line.is_empty() && !line.starts_with('#'));
+    if uncommented
+        .next()
+        .is_some_and(|line| ["{", "//", "/*"].iter().any(|it| line.starts_with(it)))
+    {
+        return Err(
+            "it begins with a comment, which JSON does not allow; remove the comments, or write TOML"
+                .to_owned(),
+        );
+    }
     toml::from_str(text).map_err(|error| {
         let start = error.span().map_or(0, |span| span.start);
         let line = text.bytes().take(start).filter(|byte| *byte == b'\n').count() + 1;

@@ -38,9 +38,11 @@ impl FromStr for Time {
         if let Some(span) = words.strip_suffix("ago") {
             return text[..span.len()].parse().map(Self::Ago);
         }
-        if let Some(time) = dated(text) {
+        let text = normalised(text);
+        if let Some(time) = dated(&text) {
             return Ok(time);
         }
+        let words = text.strip_suffix('Z').unwrap_or(&text).to_ascii_lowercase();
         let time = match words.split_whitespace().collect::<Vec<_>>()[..] {
             ["today"] => Some(Self::Today(Duration::ZERO)),
             ["yesterday"] => Some(Self::Yesterday(Duration::ZERO)),
@@ -52,7 +54,17 @@ impl FromStr for Time {
     }
 }
 
-/// `HH:MM` or `HH:MM:SS`. An hour of one digit may mean the morning or the afternoon.
+/// With single spaces, two digits for the hour, and `Z` for the word `UTC`.
+fn normalised(text: &str) -> String {
+    let word = |word: &str| match word.as_bytes() {
+        [b'0'..=b'9', b':', ..] => format!("0{word}"),
+        _ if word.eq_ignore_ascii_case("UTC") => "Z".to_owned(),
+        _ => word.to_owned(),
+    };
+    Vec::from_iter(text.split_whitespace().map(word)).join(" ")
+}
+
+/// `HH:MM` or `HH:MM:SS`.
 fn time_of_day(text: &str) -> Option<Duration> {
     let time: jiff::civil::Time = text
         .parse()
@@ -64,7 +76,6 @@ fn time_of_day(text: &str) -> Option<Duration> {
 /// A date with or without a time, of which seconds and offset may be missing.
 fn dated(text: &str) -> Option<Time> {
     // `date` and Git print a space before the offset.
-    let text = Vec::from_iter(text.split_whitespace()).join(" ");
     let text = text.replace(" +", "+").replace(" -", "-").replace(" Z", "Z");
     // A zone's name would be ignored.
     let pieces = Pieces::parse(&text)
@@ -198,6 +209,11 @@ mod tests {
             ("2026-09-11T10:30:00", "2026-09-11T10:30:00Z"),
             ("2026-09-11 10:30:00.5-02:00", "2026-09-11T10:30:00.5-02:00"),
             ("10:30", "2026-09-11T10:30:00.000Z"),
+            ("9:30", "2026-09-11T09:30:00.000Z"),
+            ("10:30Z", "2026-09-11T10:30:00.000Z"),
+            ("yesterday 9:30 utc", "2026-09-10T09:30:00.000Z"),
+            ("2026-09-11 10:30 UTC", "2026-09-11T10:30:00Z"),
+            ("2026-09-11 9:30", "2026-09-11T09:30:00Z"),
             ("23:59:59", "2026-09-11T23:59:59.000Z"),
             ("1h ago", "2026-09-11T15:41:00.000Z"),
             ("2 d ago", "2026-09-09T16:41:00.000Z"),
@@ -224,7 +240,8 @@ mod tests {
             "10",
             "24:00",
             "10:60",
-            "1:30",
+            "1:30 pm",
+            "10:30 CET",
             "10:30:",
             "10:30:1",
             "10:30:00:00",

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use super::rotation::is_pipe_or_device;
 
 /// A part of an error's text, and the advice for it. The first one that matches counts.
-const ADVICE: [(&str, &str); 12] = [
+const ADVICE: [(&str, &str); 13] = [
     ("UnknownIssuer", AUTHORITY),
     // Another trusted authority has the same name.
     ("BadSignature", AUTHORITY),
@@ -23,9 +23,15 @@ const ADVICE: [(&str, &str); 12] = [
          issue it again with basicConstraints=CA:FALSE and a subjectAltName",
     ),
     (
+        "not valid for any names",
+        "the server's certificate names no host, as that of Cloud SQL: add sslmode=verify-ca to the address, which \
+         checks only that the authority in sslrootcert has issued it",
+    ),
+    (
         "not valid for name",
         "the server's certificate is for another host: use a name from its subjectAltName in the address, \
-         or issue it again with this name there",
+         or issue it again with this name there. If its authority issues certificates only for this server, \
+         sslmode=verify-ca is enough",
     ),
     (
         "certificate expired",

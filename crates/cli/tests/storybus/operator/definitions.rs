@@ -161,6 +161,8 @@ fn a_faulty_file_changes_nothing_and_shows_no_secret() {
         (FILE.replace("graphics", "planning"), "in the file twice"),
         (FILE.replace("gfx", "demo-ncs"), "a system has one producer"),
         (FILE.replace("[[operators]]", "[operators]"), "double brackets"),
+        ("// The desk\n{}".to_owned(), "JSON does not allow"),
+        ("# The desk\n\n{}".to_owned(), "JSON does not allow"),
         (FIXED.to_owned(), "--allow-fixed-secrets"),
         (FIXED.replace("c-test", "p-other"), "must start with c"),
         (FIXED.replace("hush-hush", "hush hush"), "a secret must be"),

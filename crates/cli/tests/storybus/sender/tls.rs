@@ -126,6 +126,11 @@ fn a_certificate_that_only_psql_takes_has_its_own_advice() {
             "verify-full",
             "CA:FALSE",
         ),
+        (
+            include_str!("tls/no-host.pem"),
+            "verify-full",
+            "add sslmode=verify-ca",
+        ),
     ] {
         std::fs::write(home.path("own.pem"), certificate).unwrap();
         let (port, served) = server_with(certificate, postgres);
