@@ -14,8 +14,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use futures::future::{Either, select};
-use http::header::CONNECTION;
-use http::{HeaderMap, HeaderValue};
+use http::header::{CONNECTION, CONTENT_LENGTH};
+use http::{HeaderMap, HeaderValue, Method};
 use reqwest::Url;
 
 use crate::answer::{About, Answer, Left, Outcome, Retry};
@@ -343,6 +343,11 @@ impl Http {
             request
                 .headers_mut()
                 .insert(CONNECTION, HeaderValue::from_static("close"));
+        }
+        // hyper leaves the length of an empty body out, and some servers then answer 411.
+        let is_empty = request.body().is_none_or(|body| body.as_bytes() == Some(&[]));
+        if is_empty && [Method::POST, Method::PUT, Method::PATCH].contains(request.method()) {
+            request.headers_mut().insert(CONTENT_LENGTH, HeaderValue::from(0));
         }
         let response = self.client.execute(request).await?;
         self.is_failing

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::header::{ACCEPT, CONNECTION, HOST, PROXY_AUTHORIZATION, USER_AGENT};
+use http::header::{ACCEPT, CONNECTION, CONTENT_LENGTH, HOST, PROXY_AUTHORIZATION, USER_AGENT};
 use http::{Extensions, HeaderMap, HeaderValue, Method, Request, Uri};
 use http_body_util::{BodyExt as _, Full};
 use hyper::client::conn::http1;
@@ -237,6 +237,8 @@ async fn request(
         Some(_) => &url[..Position::AfterQuery],
         None => &url[Position::BeforePath..Position::AfterQuery],
     };
+    // hyper leaves the length of an empty body out, and some servers then answer 411.
+    let length = (method == Method::POST && body.is_empty()).then(|| (CONTENT_LENGTH, HeaderValue::from(0)));
     let mut request = Request::builder()
         .method(method)
         .uri(target)
@@ -246,6 +248,7 @@ async fn request(
         .header(CONNECTION, HeaderValue::from_static("close"))
         .body(Full::new(body))?;
     request.headers_mut().extend(given);
+    request.headers_mut().extend(length);
     if let Some(credentials) = forwarder.and_then(Intercept::basic_auth) {
         request
             .headers_mut()

@@ -37,6 +37,13 @@ async fn partner(reaction: Reaction) -> (Server, RestTransport) {
 }
 
 #[tokio::test]
+async fn an_empty_payload_is_posted_with_its_length() {
+    let (server, transport) = partner(answer(201, "")).await;
+    transport.attempt(Outgoing { body: b"", ..order() }, AMPLE).await;
+    assert_eq!(server.seen().pop().unwrap().header("content-length"), Some("0"));
+}
+
+#[tokio::test]
 async fn the_exact_bytes_are_posted_with_the_key_in_quotes() {
     let (server, transport) = partner(answer(201, "")).await;
     let answer = transport.attempt(order(), AMPLE).await;
