@@ -32,6 +32,8 @@ pub struct Checks {
     #[serde(skip)]
     any_file: bool,
     #[serde(skip)]
+    pub(crate) sends_reverted_files: bool,
+    #[serde(skip)]
     pub(crate) other_companies: OtherCompanies,
 }
 
@@ -109,6 +111,16 @@ impl Checks {
         }
     }
 
+    /// Sends a file of [another format](Self::with_any_file) that returns to earlier content, under a new key.
+    /// Otherwise such a file is refused, because a copied invoice looks the same.
+    #[must_use]
+    pub fn with_reverted_files(self) -> Self {
+        Self {
+            sends_reverted_files: true,
+            ..self
+        }
+    }
+
     /// Whether these bytes are sent as they are, because they are no interchange.
     #[must_use]
     pub fn is_other_format(&self, body: &[u8]) -> bool {
@@ -139,7 +151,7 @@ impl Checks {
         let key = match (self.is_other_format(&body), key) {
             (false, key) => self.verify(&target, key.as_ref().map(Key::as_str), &body)?.1,
             (true, Some(key)) => key,
-            (true, None) => Key::new(format!("file-{:.32}", PayloadHash::of(&body).to_string()))
+            (true, None) => Key::new(content_key(&PayloadHash::of(&body)))
                 .map_err(|invalid| Error::Enqueue(invalid.into()))?,
         };
         Ok(Message {
@@ -241,6 +253,11 @@ impl Checks {
             })
             .map(|ack| ack.within.0)
     }
+}
+
+/// The key of a file that is no interchange.
+pub(crate) fn content_key(hash: &PayloadHash) -> String {
+    format!("file-{:.32}", hash.to_string())
 }
 
 /// A reference may have spaces and other characters that a key may not.

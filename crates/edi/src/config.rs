@@ -31,6 +31,8 @@ pub struct PartnerConfig {
     #[serde(default)]
     pub(crate) any_file: bool,
     #[serde(default)]
+    pub(crate) send_reverted_files: bool,
+    #[serde(default)]
     pub(crate) any_recipient: bool,
     pub(crate) oauth2: Option<OAuth2Config>,
     pub(crate) content_type: Option<String>,

@@ -101,9 +101,22 @@ impl Partner {
             reuses_control_numbers: config.reuses_control_numbers,
             resends: config.retry.resends.map_or(3, i64::from),
             content_type: config.content_type,
-            checks: match config.any_file {
-                true => Some(config.edi.unwrap_or_default().with_any_file()),
-                false => config.edi,
+            checks: match (config.any_file, config.send_reverted_files) {
+                (true, true) => Some(
+                    config
+                        .edi
+                        .unwrap_or_default()
+                        .with_any_file()
+                        .with_reverted_files(),
+                ),
+                (true, false) => Some(config.edi.unwrap_or_default().with_any_file()),
+                (false, true) => {
+                    return Err(ConfigError::new(
+                        "send_reverted_files",
+                        "it needs any_file = true",
+                    ));
+                }
+                (false, false) => config.edi,
             },
             target,
             url,
@@ -167,8 +180,7 @@ impl Partner {
     /// configured, with its [`PartnerConfig::recipient_owner`].
     pub fn protect_recipients(&mut self, owners: &[(Target, String)]) {
         if let (Some(own), Some(checks)) = (&self.recipient_owner, &mut self.checks) {
-            let others = owners.iter().filter(|(_, owner)| owner != own);
-            checks.other_companies = OtherCompanies::new(others.map(|(target, _)| target));
+            checks.other_companies = OtherCompanies::new(own, owners);
         }
     }
 

@@ -34,8 +34,12 @@ rules! {
     "drop a message that was built twice, or delete its file in failed/. To send it nevertheless, run storybus outbox release KEY for the other message. Then resend this one if it is parked, or else send its file again.";
 
     WRONG_RECIPIENT = "edi.wrong_recipient",
-    "The interchange names a recipient that this partner has never had, and that another partner has. It was not sent.",
+    "The interchange names a recipient that this partner has never had, and that another partner has had, or has as its name. It was not sent.",
     "send it to the right partner, and drop a parked message. If both partners serve this recipient, set any_recipient = true for one of them. If the other partner got its interchange by mistake, run storybus outbox release KEY for that message.";
+
+    REVERTED_FILE = "edi.reverted_file",
+    "The partner has had these bytes before, and another file since. It was not sent, because it may be a copy.",
+    "delete a copy. If the partner needs the file, as a price list that returns to an earlier price, set send_reverted_files = true and send the file again, or use storybus send --key.";
 
     NAME_TOO_LONG = "edi.name_too_long",
     "The file's name does not fit into the outbox: about 240 characters of ASCII, or 26 of Japanese. It was not sent.",

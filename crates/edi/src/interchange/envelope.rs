@@ -123,6 +123,7 @@ pub(super) fn read(
             sender: String::new(),
             recipient: String::new(),
             control: String::new(),
+            is_test: false,
             references: Vec::new(),
             acknowledgments: Vec::new(),
             documents: Vec::new(),
@@ -263,6 +264,10 @@ impl Walk<'_> {
         self.note(rules.reference, &reference, &kind);
         if level == INTERCHANGE {
             self.found.control.clone_from(&reference);
+            self.found.is_test = match self.found.standard {
+                Standard::Edifact => segment.element(11) == "1",
+                Standard::X12 => segment.element(15) == "T",
+            };
         } else if level == GROUP {
             self.found
                 .group_parties

@@ -172,6 +172,8 @@ pub struct Interchange {
     pub recipient: String,
     /// `UNB 0020` or `ISA13`.
     pub control: String,
+    /// Whether `UNB 0035` or `ISA15` marks it as a test.
+    pub is_test: bool,
     /// All references, in their order.
     pub references: Vec<Reference>,
     /// What it says about other interchanges.

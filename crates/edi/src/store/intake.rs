@@ -1,12 +1,12 @@
 //! Enqueues interchanges with the checks of EDI.
 
-use storybus_sender::Message;
 use storybus_sender::outbox::{Conn, Enqueued};
+use storybus_sender::{Key, Message};
 
-use super::Store;
 use super::footprint::Footprint;
 use super::own_tables::{open_own_tables, require_own_tables};
 use super::references::{Reservation, keep_if_ok, savepoint};
+use super::{Store, files};
 use crate::checks::Checks;
 use crate::error::Error;
 
@@ -22,10 +22,10 @@ pub async fn enqueue<'c>(
     let mut conn = transaction.into().in_transaction();
     require_own_tables(&mut conn).await?;
     let Some(reservation) = verify(checks, message)? else {
-        return insert(&mut conn, checks, message, None).await;
+        return Ok(files::enqueue(&mut conn, checks, message, &[]).await?.0);
     };
     savepoint(&mut conn).await?;
-    let result = insert(&mut conn, checks, message, Some(&reservation)).await;
+    let result = insert(&mut conn, checks, message, &reservation).await;
     keep_if_ok(&mut conn, result).await
 }
 
@@ -46,10 +46,10 @@ async fn insert(
     conn: &mut Conn<'_>,
     checks: &Checks,
     message: &Message,
-    reservation: Option<&Reservation>,
+    reservation: &Reservation,
 ) -> Result<Enqueued, Error> {
     let enqueued = storybus_sender::enqueue(conn.reborrow(), message).await?;
-    if let (Enqueued::New { id }, Some(reservation)) = (enqueued, reservation) {
+    if let Enqueued::New { id } = enqueued {
         let (target, key) = (&message.target, message.key.as_str());
         reservation.check_recipient(conn, checks, target).await?;
         reservation.insert(conn, target, id, key).await?;
@@ -57,30 +57,49 @@ async fn insert(
     Ok(enqueued)
 }
 
-/// How many of the first messages have no reference in common: at least one.
-fn independent(messages: &[(&Message, Option<Reservation>)]) -> usize {
-    let mut all = Footprint::default();
-    let reservations = messages.iter().map(|(_, reservation)| reservation);
-    reservations
-        .take_while(|it| it.as_ref().is_none_or(|it| all.admit(&it.footprint)))
-        .count()
+/// A verified message of a batch.
+struct Verified<'a> {
+    message: &'a Message,
+    /// The messages after it.
+    later: &'a [Message],
+    /// `None`: it is no interchange.
+    reservation: Option<Reservation>,
+    is_known_file: bool,
 }
 
-/// [`insert`] for independent messages, side by side. An error comes with the index of its message.
+impl Verified<'_> {
+    /// Returns its key too, if the outbox has it under another one.
+    async fn insert(&self, conn: &mut Conn<'_>, checks: &Checks) -> Result<(Enqueued, Option<Key>), Error> {
+        match &self.reservation {
+            Some(reservation) => Ok((insert(conn, checks, self.message, reservation).await?, None)),
+            None => files::enqueue(conn, checks, self.message, self.later).await,
+        }
+    }
+}
+
+/// How many of the first messages do not depend on each other: at least one.
+fn independent(messages: &[Verified<'_>]) -> usize {
+    let mut all = Footprint::default();
+    let fits = |it: &&Verified<'_>| {
+        !it.is_known_file && it.reservation.as_ref().is_none_or(|it| all.admit(&it.footprint))
+    };
+    messages.iter().take_while(fits).count().max(1)
+}
+
+/// Inserts independent messages side by side. An error comes with the index of its message.
 async fn insert_all(
     conn: &mut Conn<'_>,
     checks: &Checks,
-    messages: &[(&Message, Option<Reservation>)],
-) -> Result<Vec<Enqueued>, (usize, Error)> {
+    messages: &[Verified<'_>],
+) -> Result<Vec<(Enqueued, Option<Key>)>, (usize, Error)> {
     // It may be large, and a shared transaction would copy it.
-    if let [(message, reservation)] = messages {
-        let enqueued = insert(conn, checks, message, reservation.as_ref()).await;
-        return Ok(vec![enqueued.map_err(|error| (0, error))?]);
+    if let [only] = messages {
+        return Ok(vec![only.insert(conn, checks).await.map_err(|error| (0, error))?]);
     }
     let (members, rounds) = conn.share(messages.len());
     let mut tasks = Vec::with_capacity(messages.len());
-    for (member, (message, reservation)) in members.into_iter().zip(messages) {
-        tasks.push(async move { insert(&mut member.conn(), checks, message, reservation.as_ref()).await });
+    for (member, message) in members.into_iter().zip(messages) {
+        tasks.push(async move { message.insert(&mut member.conn(), checks).await });
     }
     rounds.run(conn, tasks).await
 }
@@ -88,14 +107,21 @@ async fn insert_all(
 impl Store {
     /// [`enqueue`] for all messages or none, in a separate transaction. An error comes with the
     /// index of its message.
+    ///
+    /// A file that returns to earlier content has another key in the outbox, which its message then gets.
     pub async fn enqueue_together(
         &self,
         checks: &Checks,
-        messages: &[Message],
+        messages: &mut [Message],
     ) -> Result<Vec<Enqueued>, (usize, Error)> {
         let mut verified = Vec::with_capacity(messages.len());
         for (index, message) in messages.iter().enumerate() {
-            verified.push((message, verify(checks, message).map_err(|error| (index, error))?));
+            verified.push(Verified {
+                message,
+                later: &messages[index + 1..],
+                reservation: verify(checks, message).map_err(|error| (index, error))?,
+                is_known_file: false,
+            });
         }
         let Some(first) = messages.first() else {
             return Ok(Vec::new());
@@ -103,6 +129,10 @@ impl Store {
         let failed = |error| (0, Error::from(error));
         let mut session = open_own_tables(&self.outbox).await.map_err(|error| (0, error))?;
         session.begin_intake(&first.target).await.map_err(failed)?;
+        let known = files::find_known(&mut session.transaction(), checks, messages).await;
+        for (message, is_known) in verified.iter_mut().zip(known.map_err(|error| (0, error))?) {
+            message.is_known_file = is_known;
+        }
         let mut enqueued = Vec::with_capacity(messages.len());
         while enqueued.len() < verified.len() {
             let (start, rest) = (enqueued.len(), &verified[enqueued.len()..]);
@@ -112,6 +142,12 @@ impl Store {
         session.commit().await.map_err(failed)?;
         session.close().await;
         self.outbox.wake();
+        let (enqueued, keys): (Vec<_>, Vec<_>) = enqueued.into_iter().unzip();
+        for (message, key) in messages.iter_mut().zip(keys) {
+            if let Some(key) = key {
+                message.key = key;
+            }
+        }
         Ok(enqueued)
     }
 }

@@ -12,6 +12,7 @@ pub(crate) use sql;
 
 pub(crate) mod documents;
 pub(crate) mod doubts;
+mod files;
 pub(crate) mod footprint;
 pub(crate) mod history;
 pub(crate) mod intake;

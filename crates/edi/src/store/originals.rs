@@ -15,8 +15,9 @@ use crate::store::own_tables::open_own_tables;
 
 /// The references by which a correction with a number of its own names its original.
 const ORIGINAL_REFERENCES: [&str; 5] = ["RFF.ACW", "RFF.IV", "RFF.OI", "REF.IV", "REF.OI"];
-/// How many payloads are read at once.
+/// How many payloads are read at once, and how many bytes unless one payload has more.
 const PAYLOADS_AT_ONCE: usize = 16;
+const BYTES_AT_ONCE: i64 = 4 * 1024 * 1024;
 /// As in the outbox's own rule: a document that was built twice is no original.
 const UNFINISHED: &str = "s.state IN ('pending', 'parked') AND (s.state = 'pending' OR COALESCE(s.last_rule, '') <> 'edi.reference_reused')";
 
@@ -113,7 +114,7 @@ impl CorrectedDocuments {
         id: i64,
     ) -> Result<Option<String>, Error> {
         let earlier = sql!(&format!(
-            "SELECT s.id FROM sender_log AS s WHERE {UNFINISHED} AND s.id < $2 AND s.target || '' = $1
+            "SELECT s.id, CAST(octet_length(s.payload) AS BIGINT) FROM sender_log AS s WHERE {UNFINISHED} AND s.id < $2 AND s.target || '' = $1
                AND NOT EXISTS (SELECT 1 FROM edi_references WHERE message_key = s.key AND message_id = s.id)
              ORDER BY s.id DESC"
         ));
@@ -121,10 +122,17 @@ impl CorrectedDocuments {
             "SELECT key, payload FROM sender_log WHERE id IN (SELECT CAST(value ->> 0 AS BIGINT) FROM {rows}) ORDER BY id DESC"
         );
         let rows = conn.rows(earlier, &[Arg::Text(target), Arg::Int(id)]).await?;
-        let ids = rows.iter().map(|row| Ok([row.int(0)?]));
-        let ids = ids.collect::<Result<Vec<_>, Error>>()?;
         let corrected = Arc::new(self.clone());
-        for part in ids.chunks(PAYLOADS_AT_ONCE) {
+        let mut left = rows.iter();
+        while left.len() > 0 {
+            let (mut part, mut bytes) = (Vec::new(), 0);
+            while part.len() < PAYLOADS_AT_ONCE
+                && bytes < BYTES_AT_ONCE
+                && let Some(row) = left.next()
+            {
+                part.push([row.int(0)?]);
+                bytes += row.int(1)?;
+            }
             let part = serde_json::json!(part).to_string();
             let mut messages = Vec::new();
             for row in conn.rows(&payloads.bound(), &[Arg::Text(&part)]).await? {

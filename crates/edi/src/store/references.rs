@@ -9,6 +9,7 @@ use storybus_sender::outbox::extension::Arg;
 
 use super::documents::payload;
 use super::footprint::Footprint;
+use super::recipients::TEST_MARK;
 use super::targets::TargetSet;
 use crate::checks::{Checks, is_identifying};
 use crate::error::Error;
@@ -25,6 +26,7 @@ const CORRECTIONS_COMPARED: usize = 8;
 pub(crate) struct Reservation {
     sender: String,
     recipient: String,
+    is_test: bool,
     /// A JSON array of [`Stored`].
     rows: String,
     count: u64,
@@ -81,9 +83,16 @@ impl Reservation {
             series: &reference.series,
             shared: u8::from(!checks.is_unique(&reference.name)),
         });
+        let test_mark = interchange.is_test.then_some(Stored {
+            name: TEST_MARK,
+            reference: &interchange.control,
+            series: "",
+            shared: 1,
+        });
         // Sorted, so that concurrent transactions lock them in the same order.
         let rows: BTreeSet<_> = stored
             .filter(|row| row.shared == 0 || is_identifying(row.name))
+            .chain(test_mark)
             .collect();
         let numbers = interchange
             .references
@@ -102,6 +111,7 @@ impl Reservation {
             former_numbers: former_numbers.collect(),
             sender: interchange.sender.clone(),
             recipient: interchange.recipient.clone(),
+            is_test: interchange.is_test,
             count: rows.len() as u64,
             rows: serde_json::to_string(&rows).unwrap_or_default(),
         }
@@ -121,7 +131,10 @@ impl Reservation {
         checks: &Checks,
         target: &Target,
     ) -> Result<(), Error> {
-        checks.other_companies.check(conn, target, &self.recipient).await
+        checks
+            .other_companies
+            .check(conn, target, &self.recipient, self.is_test)
+            .await
     }
 
     /// Call it after a [`savepoint`]: a refusal may leave rows that must be undone.

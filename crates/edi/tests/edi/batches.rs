@@ -64,12 +64,14 @@ on_both!(
             let (texts, alone, batch) = (draw(seed), format!("alone{seed}"), format!("batch{seed}"));
             let mut expected = None;
             for (index, message) in messages(&alone, &texts).into_iter().enumerate() {
-                if let Err((_, error)) = store.enqueue_together(&checks, &[message]).await {
+                if let Err((_, error)) = store.enqueue_together(&checks, &mut [message]).await {
                     expected = Some((index, error.to_string().replace(&alone, &batch)));
                     break;
                 }
             }
-            let result = store.enqueue_together(&checks, &messages(&batch, &texts)).await;
+            let result = store
+                .enqueue_together(&checks, &mut messages(&batch, &texts))
+                .await;
             let refusal = result.err().map(|(index, error)| (index, error.to_string()));
             assert_eq!(refusal, expected, "seed {seed}");
             let keys = match refusal {
@@ -115,7 +117,7 @@ on_both!(
         let enqueued = fixture
             .database
             .store
-            .enqueue_together(&Checks::default(), &[other.unwrap()])
+            .enqueue_together(&Checks::default(), &mut [other.unwrap()])
             .await;
         assert_eq!(enqueued.map(|all| all.len()), Ok(1));
     }
@@ -128,10 +130,10 @@ async fn an_intake_does_not_need_the_lock_of_the_relays() {
     relay.begin().await.unwrap();
     let stay = "SET LOCAL idle_in_transaction_session_timeout = 0";
     relay.transaction().script("", stay).await.unwrap();
-    let batch = messages("acme", &[order(1, 1, "9"), order(2, 2, "9")]);
+    let mut batch = messages("acme", &[order(1, 1, "9"), order(2, 2, "9")]);
     let enqueued = timeout(
         PATIENCE,
-        database.store.enqueue_together(&Checks::default(), &batch),
+        database.store.enqueue_together(&Checks::default(), &mut batch),
     )
     .await;
     assert_eq!(enqueued.unwrap().map(|all| all.len()), Ok(2));
@@ -142,15 +144,15 @@ async fn an_intake_does_not_need_the_lock_of_the_relays() {
 async fn two_batches_with_the_same_numbers_in_opposite_orders_do_not_deadlock() {
     let database = Database::new(Some(storybus_testpg::database().await)).await;
     let texts = Vec::from_iter((1..=300).map(|number| order(number, number, "9")));
-    let first = messages("acme", &texts);
+    let mut first = messages("acme", &texts);
     let mut second = Vec::from_iter(first.iter().rev().cloned());
     for message in &mut second {
         message.key = Key::new(format!("again-{}", message.key)).unwrap();
     }
     let (store, checks) = (&database.store, Checks::default());
     let results = tokio::join!(
-        store.enqueue_together(&checks, &first),
-        store.enqueue_together(&checks, &second)
+        store.enqueue_together(&checks, &mut first),
+        store.enqueue_together(&checks, &mut second)
     );
     let is_reused = |error: &Error| {
         matches!(
@@ -207,6 +209,10 @@ async fn an_attempt_that_loses_a_number_to_an_open_transaction_keeps_none_of_its
         .unwrap();
     let parked = fixture.until("k1", |entry| entry.state == State::Parked).await;
     assert_eq!(parked.last.rule.as_deref(), Some(rule::REFERENCE_REUSED));
-    let enqueued = fixture.database.store.enqueue_together(&checks, &all[2..]).await;
+    let enqueued = fixture
+        .database
+        .store
+        .enqueue_together(&checks, &mut all[2..].to_vec())
+        .await;
     assert_eq!(enqueued.map(|all| all.len()), Ok(1));
 }

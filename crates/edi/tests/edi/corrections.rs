@@ -22,7 +22,7 @@ async fn arrivals(fixture: &Fixture, key: &str) -> Vec<ArrivalStatus> {
 async fn is_enqueued(database: &Database, text: &str) -> bool {
     let checks = Checks::default();
     let message = checks.message(acme(), None, text.into()).unwrap();
-    match database.store.enqueue_together(&checks, &[message]).await {
+    match database.store.enqueue_together(&checks, &mut [message]).await {
         Ok(_) => true,
         Err((_, error)) => {
             let is_reused = matches!(&error, Error::Refused { rule, .. } if *rule == rule::REFERENCE_REUSED);

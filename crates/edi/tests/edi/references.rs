@@ -59,17 +59,17 @@ on_both!(
 );
 
 on_both!(references_outlive_a_purge_until_they_are_released, |database| {
-    let (store, checks, messages) = (&database.store, Checks::default(), [message(INVOICE)]);
-    let key = &messages[0].key;
-    store.enqueue_together(&checks, &messages).await.unwrap();
+    let (store, checks, mut messages) = (&database.store, Checks::default(), [message(INVOICE)]);
+    let key = &messages[0].key.clone();
+    store.enqueue_together(&checks, &mut messages).await.unwrap();
     assert_eq!(store.release(&acme(), key).await, Ok(0), "it is still pending");
     database.outbox.drop(&acme(), key).await.unwrap();
     database.outbox.advance(Duration::from_hours(8 * 24));
     assert_eq!(database.outbox.purge(Duration::ZERO).await, Ok(1));
-    let (_, error) = store.enqueue_together(&checks, &messages).await.unwrap_err();
+    let (_, error) = store.enqueue_together(&checks, &mut messages).await.unwrap_err();
     assert!(error.to_string().contains("which was purged"), "{error}");
     assert_eq!(store.release(&acme(), key).await, Ok(2));
-    store.enqueue_together(&checks, &messages).await.unwrap();
+    store.enqueue_together(&checks, &mut messages).await.unwrap();
 });
 
 on_both!(
@@ -78,7 +78,7 @@ on_both!(
         let is_new = async |text: String| {
             database
                 .store
-                .enqueue_together(&Checks::default(), &[message(&text)])
+                .enqueue_together(&Checks::default(), &mut [message(&text)])
                 .await
                 .is_ok()
         };

@@ -2,6 +2,7 @@
 
 import hashlib
 import os
+import random
 import time
 
 import pytest
@@ -73,3 +74,58 @@ def test_files_that_can_never_be_sent_name_their_cause_at_once(hub, peer, spool)
     assert spool.ends(long, "failed")["rule"] == "edi.name_too_long"
     until(lambda: spool.metric("stray_files", "acme") == 1)
     assert spool.ends(short) and peer.booked == [invoice(4)]
+
+
+def test_a_spool_refuses_or_sends_a_file_that_returns_to_earlier_content(hub, peer, spool):
+    hub.configure(dedupes=False, any_file=True)
+    high, low = b"<Price>9.90</Price>", b"<Price>4.90</Price>"
+    for name, content in ("monday.xml", high), ("tuesday.xml", low):
+        hub.write(name, content)
+        hub.run(f"send --target acme {name}")
+    spool.put("wednesday.xml", high)
+    spool.start()
+    assert spool.ends("wednesday.xml", "failed")["rule"] == "edi.reverted_file"
+    hub.configure(dedupes=False, any_file=True, send_reverted_files=True)
+    spool.reload()
+    spool.put("wednesday.xml", high)
+    answer = spool.ends("wednesday.xml")
+    spool.put("copy.xml", high)
+    assert spool.ends("copy.xml").items() >= {"repeated": True, "key": answer["key"]}.items()
+    assert peer.booked == [high, low, high]
+
+
+@pytest.mark.parametrize("database", ["sqlite", "postgres"])
+def test_a_send_of_several_files_can_be_repeated(hub, peer, request, database):
+    if database == "postgres":
+        hub.outbox = request.getfixturevalue("postgres")
+    hub.run("outbox migrate --edi")
+    hub.configure(any_file=True)
+    files = {"a.xml": XML, "copy.xml": XML, "1/b.xml": b"<b1/>", "2/b.xml": b"<b2/>"}
+    for name, content in (files | {"c.edi": invoice(1)}).items():
+        (hub.folder / name).parent.mkdir(exist_ok=True)
+        hub.write(name, content)
+    for _ in range(2):
+        hub.run(f"send --target acme {' '.join(files)} c.edi")
+    assert len(peer.booked) == 4
+
+
+@pytest.mark.parametrize("seed", range(int(os.environ.get("STORYBUS_SEEDS", "2"))))
+def test_seeded_feeds(hub, peer, seed):
+    """An accepted file is the newest of the partner or of its name, and no copy goes out."""
+    dice, is_feed = random.Random(seed), seed % 2 == 1
+    hub.configure(any_file=True, send_reverted_files=is_feed)
+    by_name = {}
+    for number in range(1, 21):
+        name, content = f"{dice.choice('abcdef')}.xml", b"<Price>%d</Price>" % dice.randint(1, 3)
+        if dice.random() < 0.2:
+            hub.send(invoice(number))
+        before = [it for it in peer.booked if it.startswith(b"<")]
+        is_copy = before[-1:] == [content] or by_name.get(name) == content
+        is_refused = not is_copy and content in before and not is_feed
+        hub.write(name, content)
+        said = hub.run(f"send --target acme {name}", 2 if is_refused else 0)
+        assert is_refused == ("edi.reverted_file" in said)
+        if not is_refused:
+            by_name[name] = content
+        sent = [] if is_copy or is_refused else [content]
+        assert [it for it in peer.booked if it.startswith(b"<")] == before + sent, (seed, number)

@@ -65,6 +65,30 @@ def test_a_misfiled_first_document_blocks_until_it_is_released(hub, outbox, part
     assert WRONG in send(hub, "globex", invoice_for("4001", 3), 2)
 
 
+def test_the_name_of_a_new_partner_is_its_own(hub, peer, outbox, partners):
+    assert "is the name of acme" in send(hub, "globex", invoice_for("ACME", 1), 2)
+    hub.insert({2: invoice_for("acme", 2)}, target="globex")
+    hub.drain(4)
+    send(hub, "acme", invoice_for("ACME", 3))
+    send(hub, "globex", invoice_for("4002", 4))
+    assert peer.booked == [invoice_for("ACME", 3), invoice_for("4002", 4)]
+
+
+@pytest.mark.parametrize("standard", ["x12", "edifact"])
+def test_a_test_invoice_claims_no_recipient(hub, outbox, partners, standard):
+    def flagged(control):
+        if standard == "x12":
+            return x12(control, "IN", 810, [f"BIG*20261005*{control}"]).replace(b"*P*", b"*T*", 1)
+        return invoice_for("ACME", control).replace(b"'UNH", b"++++++1'UNH")
+
+    configure(hub, acme=("ACME", {}), test=("VAN", {}), globex=("GLOBEX", {}))
+    send(hub, "test", flagged(1))
+    send(hub, "acme", invoice_for("ACME", 2))
+    send(hub, "test", flagged(3))
+    assert WRONG in send(hub, "test", invoice_for("ACME", 4), 2)
+    assert WRONG in send(hub, "globex", flagged(5), 2)
+
+
 def test_routes_that_work_go_on(hub, outbox, partners):
     shared = {"any_recipient": True}
     configure(hub, acme=("ACME", shared), globex=("GLOBEX", shared), old=("VAN", {}))
@@ -89,11 +113,12 @@ def test_seeded_routes(hub, peer, partners, seed):
     hub.run("outbox migrate --edi")
     owners, orders, sent = {}, set(), []
     for control in range(1, 25):
-        target, recipient = dice.choice(list(entries)), dice.choice(["4001", "4002", "4003"])
+        target, recipient = dice.choice(list(entries)), dice.choice(["4001", "4002", "GLOBEX"])
         to, settings = entries[target]
         order = f"BEG*00*SA*PO-1**20261005~PO1*1*{dice.randint(1, 2)}*EA"
         payload = x12(control, "PO", 850, [order], ("HUB", recipient))
-        is_own = settings["any_recipient"] or owners.get(recipient, to) == to
+        named = [it for it, own in entries.values() if it == recipient and not own["any_recipient"]]
+        is_own = settings["any_recipient"] or owners.get(recipient, [*named, to][0]) == to
         is_right = is_own and (target, recipient, order) not in orders
         if is_xml := dice.random() < 0.2:
             payload, is_right = b"<Order id='%d'/>" % control, settings["any_file"]

@@ -237,6 +237,8 @@ keep_file_names = true
 hold_copies = "7d"
 # With this, XML, CSV and other files may be sent too, and not only EDIFACT and X12.
 {unless_as4}any_file = true
+# For a feed, such as price lists: a file that returns to earlier content is sent, and not refused.
+# send_reverted_files = true
 # Whether the partner recognises a repeated {id}. If it does, also set `memory` to how
 # long. If not, a message that may have arrived is parked.
 {memory}

@@ -14,6 +14,7 @@ use super::maker::Maker;
 use super::printer::Printer;
 use super::{SendArgs, unusable};
 use crate::exit::Failure;
+use crate::output::quoted;
 use crate::text_file::{self, Recoded, TextError};
 
 /// How many bytes of messages a portion has at most, and how many messages.
@@ -43,6 +44,10 @@ impl Portion {
 
     pub(super) fn messages(&self) -> &[Message] {
         &self.messages
+    }
+
+    pub(super) fn messages_mut(&mut self) -> &mut [Message] {
+        &mut self.messages
     }
 
     pub(super) fn name(&self, place: usize) -> &str {
@@ -152,11 +157,21 @@ fn check(files: &[PathBuf], maker: &Maker, printer: &Printer) -> Result<Vec<Chec
     let mut kept = 0;
     for (place, path) in files.iter().enumerate() {
         let name = path.display().to_string();
-        let (bytes, recoded) = read(path, maker)?;
+        let explained = |failure| match maker.is_for_bus() && has_message_lines(path, maker) {
+            true => unusable(
+                &name,
+                format_args!(
+                    "it has a message on each line: run storybus send - < {}",
+                    quoted(&name)
+                ),
+            ),
+            false => failure,
+        };
+        let (bytes, recoded) = read(path, maker).map_err(explained)?;
         if let Some(recoded) = recoded {
             printer.note(&format!("{name}: {recoded}"));
         }
-        let message = maker.make_from_file(path, bytes)?;
+        let message = maker.make_from_file(path, bytes).map_err(explained)?;
         let hash = PayloadHash::of(&message.body);
         let first = *keys.entry(message.key.clone()).or_insert(place);
         if let Some(other) = checked.get(first)
@@ -185,6 +200,24 @@ fn check(files: &[PathBuf], maker: &Maker, printer: &Printer) -> Result<Vec<Chec
         });
     }
     Ok(checked)
+}
+
+/// Whether a regular file begins with two lines that are each a JSON object.
+fn has_message_lines(path: &Path, maker: &Maker) -> bool {
+    let Some(file) = path.is_file().then(|| File::open(path).ok()).flatten() else {
+        return false;
+    };
+    let start = decoded(file.take(limit(maker.most()) * 5));
+    let lines = start.split(b'\n').map_while(Result::ok);
+    let is_object = |line: &Vec<u8>| line.trim_ascii().starts_with(b"{") && is_whole(line);
+    let lines = lines.filter(|line| !line.trim_ascii().is_empty());
+    lines.take(2).filter(is_object).count() == 2
+}
+
+/// As UTF-8 without a byte-order mark.
+fn decoded(input: impl Read) -> impl BufRead {
+    let mut decoder = encoding_rs_io::DecodeReaderBytesBuilder::new();
+    BufReader::new(decoder.utf8_passthru(true).strip_bom(true).build(input))
 }
 
 /// A file's message. A bus gets plain UTF-8, however the file was saved; a partner gets the bytes as they are, and one more than it may have tells that
@@ -231,9 +264,7 @@ fn standard_input(
     if let Some(recoded) = Recoded::of(start) {
         printer.note(&format!("{NAME}: {recoded}"));
     }
-    let mut decoder = encoding_rs_io::DecodeReaderBytesBuilder::new();
-    let reader = decoder.utf8_passthru(true).strip_bom(true).build(input);
-    lines(BufReader::new(reader), maker, hand_on)
+    lines(decoded(input), maker, hand_on)
 }
 
 /// Reads one message, or one a line, and hands them on in portions until nobody takes them.

@@ -266,7 +266,7 @@ impl Sending {
     async fn enqueue(&mut self, mut portion: Portion) -> Result<(), Failure> {
         let mut tries = 0;
         let enqueued = loop {
-            let messages = portion.messages();
+            let messages = portion.messages_mut();
             let result = match self.edi.as_ref().and_then(|partner| partner.checks()) {
                 None => self.outbox.enqueue_together(messages).await,
                 Some(checks) => match self.store.enqueue_together(checks, messages).await {

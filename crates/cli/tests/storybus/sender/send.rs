@@ -34,6 +34,25 @@ fn piped(home: &Home, words: &[&str], input: &[u8]) -> (i32, String, String) {
 }
 
 #[test]
+fn a_file_with_a_message_on_each_line_is_pointed_to_the_standard_input() {
+    let (home, _bus) = with_bus(&["--demo"]);
+    let line = format!("{}\n", snapshot("s", 1));
+    for (text, has_lines) in [
+        (line.repeat(2), true),
+        (line.repeat(2_000), true),
+        (line.clone() + "}", false),
+    ] {
+        std::fs::write(home.path("day.jsonl"), text).unwrap();
+        let (code, _, err) = send(&home, &["day.jsonl"]);
+        assert_eq!(
+            (code, err.contains("storybus send - < day.jsonl")),
+            (2, has_lines),
+            "{err}"
+        );
+    }
+}
+
+#[test]
 fn what_is_delivered_is_not_sent_again() {
     let (home, bus) = with_bus(&["--demo"]);
     let envelopes: Vec<Value> = (1..=3).map(|n| snapshot("s", n)).collect();

@@ -31,10 +31,10 @@ fn invoices() -> Vec<Message> {
 async fn a_hundred_invoices_are_taken_in_with_a_few_requests() {
     let (_, proxy, database) = behind_proxy().await;
     proxy.take_requests();
-    let messages = invoices();
+    let mut messages = invoices();
     database
         .store
-        .enqueue_together(&Checks::default(), &messages)
+        .enqueue_together(&Checks::default(), &mut messages)
         .await
         .unwrap();
     let requests = proxy.take_requests();

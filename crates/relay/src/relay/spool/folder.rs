@@ -48,6 +48,8 @@ const HIDDEN: [&str; 2] = [".", "~$"];
 const OF_WINDOWS: [&str; 2] = ["thumbs.db", "desktop.ini"];
 /// How many files are taken at once, and how many are looked for.
 const BATCH: usize = 500;
+/// How many bytes are enqueued together, unless one file has more. The next batch has the rest.
+pub(super) const BATCH_BYTES: u64 = 4 * 1024 * 1024;
 const FOUND: usize = 2_000;
 /// How many entries of a subfolder are counted. That happens at each look.
 const ENTRIES_COUNTED: usize = 100;

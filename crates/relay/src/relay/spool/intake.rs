@@ -14,15 +14,13 @@ use storybus_sender::ports::Clock as _;
 
 use super::Spool;
 use super::answer::{Answer, Fault, is_about};
-use super::folder::{self, End};
+use super::folder::{self, BATCH_BYTES, End};
 use crate::relay::KEY_REUSED;
 use crate::relay::portions::BatchPortions;
 use storybus_host::text_file;
 
 /// The rule of a file that is no message.
 const NOT_AN_ENVELOPE: &str = "spool.not_an_envelope";
-/// How many bytes are enqueued together, unless one file has more. The next batch has the rest.
-const BYTES: u64 = 4 * 1024 * 1024;
 /// One byte more than a message may have tells that it has too many; UTF-16 has twice as many, and a mark.
 pub(super) const ENVELOPE_LIMIT: usize = MAX_BUS_MESSAGE * 2 + 3;
 /// How often a batch is tried when another transaction comes in between.
@@ -73,7 +71,7 @@ impl Spool {
         let (mut count, mut bytes) = (0, 0);
         for name in &names {
             let size = fs::symlink_metadata(self.folder.taking().join(name)).map_or(0, |file| file.len());
-            if count > 0 && size.saturating_add(bytes) > BYTES {
+            if count > 0 && size.saturating_add(bytes) > BATCH_BYTES {
                 break;
             }
             (count, bytes) = (count + 1, bytes + size);
@@ -117,7 +115,7 @@ impl Spool {
         let mut known = BTreeSet::new();
         while let Some(portion) = portions.current() {
             let start = portion.start;
-            let error = match self.enqueue_together(&messages[portion.clone()]).await {
+            let error = match self.enqueue_together(&mut messages[portion.clone()]).await {
                 Ok(enqueued) => {
                     for (at, enqueued) in portion.zip(enqueued) {
                         let key = &messages[at].key;
@@ -174,7 +172,7 @@ impl Spool {
     }
 
     /// An error comes with the index of its message.
-    async fn enqueue_together(&self, messages: &[Message]) -> Result<Vec<Enqueued>, (usize, Error)> {
+    async fn enqueue_together(&self, messages: &mut [Message]) -> Result<Vec<Enqueued>, (usize, Error)> {
         match &self.partner {
             Some(partner) => partner.enqueue_together(messages).await,
             None => {

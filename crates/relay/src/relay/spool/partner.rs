@@ -18,7 +18,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 
 use super::answer::Fault;
 use super::arrivals::{ArrivingFiles, FileVersion, QuietFile};
-use super::folder::{self, Folder, TakeOutcome};
+use super::folder::{self, BATCH_BYTES, Folder, TakeOutcome};
 use super::formats::{self, Ending};
 use super::writers::has_writer;
 use crate::root_folder::{RootFolder, SHARED, failed_to};
@@ -133,7 +133,10 @@ impl PartnerSource {
         if !self.arrivals.needs_look() {
             self.require_own_folder()?;
         }
+        // Each file is read and parsed here, so large ones must not all wait for the last.
+        let mut bytes = 0;
         while taken.len() < BATCH
+            && bytes < BATCH_BYTES
             && let Some(file) = self.arrivals.next_quiet()
         {
             let path = folder.root().join(&file.name);
@@ -153,6 +156,7 @@ impl PartnerSource {
             match outcome {
                 TakeOutcome::Yes => {
                     self.arrivals.taken(&file.name);
+                    bytes += file.version.size;
                     taken.push(file.name);
                 }
                 TakeOutcome::Gone => {}
@@ -255,7 +259,7 @@ impl PartnerSource {
     /// Reserves the numbers of the documents, and enqueues all messages or none.
     pub(super) async fn enqueue_together(
         &self,
-        messages: &[Message],
+        messages: &mut [Message],
     ) -> Result<Vec<Enqueued>, (usize, storybus_edi::Error)> {
         let store = self.directory.store.lock().await;
         store.enqueue_together(self.checks(), messages).await
