@@ -6,7 +6,8 @@
 --
 --   target       whom it is for: a name that the relay has a transport for
 --   key          what the message is known by at the partner: stable, derived from the domain; once per target
---   order_group  messages of one group are sent one after another, in the order of enqueueing; NULL: in no line
+--   order_group  messages of one group are sent one after another, in the order of enqueueing; NULL: for the bus the envelope's
+--                correlation_id, and for a partner no order
 --   payload      the exact bytes, at most 16 MiB
 --   content_type may be given too, for partners that look at it
 --

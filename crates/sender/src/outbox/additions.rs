@@ -12,30 +12,42 @@ struct Addition {
     tables: &'static [&'static str],
     /// Creates those of the tables that are not there. The same text runs on SQLite and PostgreSQL.
     tables_sql: &'static str,
-    /// Triggers on `sender_log`, on PostgreSQL only.
+    /// Triggers on `sender_log`.
     triggers: &'static [&'static str],
-    /// Creates them, and may run again. It locks the application out of `sender_log` for a moment.
+    /// Creates them on PostgreSQL, and may run again. It locks the application out of `sender_log` for a moment.
     triggers_sql: &'static str,
+    /// The same for SQLite. It is empty if SQLite does not need them.
+    sqlite_triggers_sql: &'static str,
 }
 
-const ADDITIONS: [Addition; 3] = [
+const ADDITIONS: [Addition; 4] = [
     Addition {
         tables: &["sender_evidence", "sender_database"],
         tables_sql: include_str!("../../migrations/evidence.sql"),
         triggers: &["sender_log_database", "sender_log_delete", "sender_log_truncate"],
         triggers_sql: include_str!("../../migrations/postgres/triggers.sql"),
+        sqlite_triggers_sql: "",
     },
     Addition {
         tables: &["sender_buses", "sender_story_epochs"],
         tables_sql: include_str!("../../migrations/resends.sql"),
         triggers: &[],
         triggers_sql: "",
+        sqlite_triggers_sql: "",
     },
     Addition {
         tables: &["sender_identity"],
         tables_sql: include_str!("../../migrations/identity.sql"),
         triggers: &[],
         triggers_sql: "",
+        sqlite_triggers_sql: "",
+    },
+    Addition {
+        tables: &[],
+        tables_sql: "",
+        triggers: &["sender_log_correlate"],
+        triggers_sql: include_str!("../../migrations/postgres/order_group.sql"),
+        sqlite_triggers_sql: include_str!("../../migrations/sqlite/order_group.sql"),
     },
 ];
 
@@ -46,7 +58,7 @@ pub(super) const IS_OF_ANOTHER_OUTBOX: &str = "EXISTS (SELECT 1 FROM pg_class AS
 /// The names as an array of PostgreSQL.
 fn array<'a>(names: impl IntoIterator<Item = &'a &'a str>) -> String {
     let quoted: Vec<_> = names.into_iter().map(|name| format!("'{name}'")).collect();
-    format!("ARRAY[{}]", quoted.join(", "))
+    format!("CAST(ARRAY[{}] AS TEXT[])", quoted.join(", "))
 }
 
 impl Addition {
@@ -99,12 +111,21 @@ $addition$;
     }
 }
 
-static POSTGRES_SCRIPTS: LazyLock<[String; ADDITIONS.len()]> =
-    LazyLock::new(|| ADDITIONS.map(|addition| addition.postgres_script()));
+/// Each addition's script for SQLite and for PostgreSQL.
+static SCRIPTS: LazyLock<[[String; 2]; ADDITIONS.len()]> = LazyLock::new(|| {
+    ADDITIONS.map(|it| {
+        [
+            [it.tables_sql, it.sqlite_triggers_sql].concat(),
+            it.postgres_script(),
+        ]
+    })
+});
 
 static MISSING: LazyLock<Sql> = LazyLock::new(|| {
     let tables = || ADDITIONS.iter().flat_map(|addition| addition.tables);
-    let rows: Vec<_> = tables().map(|name| format!("('{name}')")).collect();
+    let with_sqlite_triggers = ADDITIONS.iter().filter(|it| !it.sqlite_triggers_sql.is_empty());
+    let of_sqlite = tables().chain(with_sqlite_triggers.flat_map(|it| it.triggers));
+    let rows: Vec<_> = of_sqlite.map(|name| format!("('{name}')")).collect();
     let rows = rows.join(", ");
     let tables = array(tables());
     let triggers = array(ADDITIONS.iter().flat_map(|addition| addition.triggers));
@@ -147,9 +168,9 @@ pub async fn is_of_another_outbox(conn: &mut Conn<'_>, name: &str) -> Result<boo
 
 /// Runs each addition that has one of these names.
 pub(super) async fn add(conn: &mut Conn<'_>, missing: &[String]) -> Result<(), sqlx::Error> {
-    for (addition, postgres) in ADDITIONS.iter().zip(&*POSTGRES_SCRIPTS) {
+    for (addition, [sqlite, postgres]) in ADDITIONS.iter().zip(&*SCRIPTS) {
         if missing.iter().any(|name| addition.has(name)) {
-            conn.script(addition.tables_sql, postgres).await?;
+            conn.script(sqlite, postgres).await?;
         }
     }
     Ok(())
@@ -157,10 +178,13 @@ pub(super) async fn add(conn: &mut Conn<'_>, missing: &[String]) -> Result<(), s
 
 /// The SQL of all additions for SQLite. It leaves alone what is there.
 pub(super) fn for_sqlite() -> String {
-    ADDITIONS.map(|addition| addition.tables_sql).join("\n")
+    SCRIPTS.each_ref().map(|[sqlite, _]| sqlite.as_str()).join("\n")
 }
 
 /// The SQL of all additions for PostgreSQL. It leaves alone what is there.
 pub(super) fn for_postgres() -> String {
-    POSTGRES_SCRIPTS.join("\n")
+    SCRIPTS
+        .each_ref()
+        .map(|[_, postgres]| postgres.as_str())
+        .join("\n")
 }

@@ -9,6 +9,7 @@ use std::path::Path;
 use std::sync::LazyLock;
 use std::time::Duration;
 
+use super::byte_limit::{SIZE, has_reached_limit, within_byte_limit};
 use super::conn::{Arg, Conn, Row, Sql};
 use super::entry::{DATABASE_CHANGED, DATABASE_CHANGED_DETAIL};
 use super::lock::{self, Lock};
@@ -35,11 +36,12 @@ fn mark(is_older: &str) -> Sql {
                 AND unsure_since IS NULL AND ({is_older}) ORDER BY id LIMIT $3) AS {state}_ones"
         )
     });
+    let ids = within_byte_limit(&format!("{pending} UNION ALL {parked} ORDER BY id LIMIT $3"));
     Sql::new(&format!(
         "UPDATE sender_log SET unsure_since = COALESCE(last_attempt_at, enqueued_at),
             last_rule = CASE state WHEN 'pending' THEN $1 ELSE last_rule END,
             last_detail = CASE state WHEN 'pending' THEN $2 ELSE last_detail END
-        WHERE id IN ({pending} UNION ALL {parked} ORDER BY id LIMIT $3) RETURNING id"
+        WHERE id IN ({ids}) RETURNING {SIZE}, id"
     ))
 }
 
@@ -97,12 +99,13 @@ pub(super) struct FailoverCheck {
     marked_until: i64,
     /// After a change: how many messages it has put in doubt.
     pub(super) marked: Option<u64>,
+    has_more_to_mark: bool,
 }
 
 impl FailoverCheck {
     /// Until then, nothing may be claimed.
     pub(super) fn is_complete(&self) -> bool {
-        self.marked != Some(MARKED_AT_ONCE.unsigned_abs())
+        !self.has_more_to_mark
     }
 }
 
@@ -164,6 +167,7 @@ impl FailoverWatch {
             is_undone,
             identity,
             marked: None,
+            has_more_to_mark: false,
             marked_until: 0,
         })
     }
@@ -190,8 +194,9 @@ impl FailoverWatch {
                 .rows(&mark(is_older.as_deref().unwrap_or("true")), &args)
                 .await?;
             check.marked = Some(rows.len() as u64);
+            check.has_more_to_mark = has_reached_limit(&rows, MARKED_AT_ONCE)?;
             for row in rows {
-                check.marked_until = check.marked_until.max(row.int(0)?);
+                check.marked_until = check.marked_until.max(row.int(1)?);
             }
         }
         if check.needs_storing && check.is_complete() {

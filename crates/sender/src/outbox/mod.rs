@@ -13,6 +13,7 @@ mod additions;
 mod address;
 mod arrival;
 mod availability;
+mod byte_limit;
 pub mod cause;
 mod conn;
 mod enqueue;
@@ -451,7 +452,7 @@ impl Outbox {
             loop {
                 let now = at_desk!(self, conn => operator::purge(conn, state, older, self.offset()))?;
                 purged.messages += now;
-                if now < operator::purged_at_once() {
+                if now == 0 {
                     break;
                 }
             }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use super::byte_limit::within_byte_limit;
 use super::conn::{Arg, Conn, Row, Sql};
 use super::enqueue::{parse_hash, parse_state};
 use super::entry::{
@@ -541,7 +542,7 @@ pub(crate) async fn stats(mut conn: Conn<'_>, offset: i64) -> Result<Stats, Outb
     })
 }
 
-/// One transaction's worth; whether there may be more.
+/// Deletes as many messages as one short transaction can. Returns their number.
 pub(crate) async fn purge(
     mut conn: Conn<'_>,
     state: State,
@@ -550,18 +551,13 @@ pub(crate) async fn purge(
 ) -> Result<u64, OutboxError> {
     let now = lock::begin(&mut conn, Lock::Lines).await? + offset;
     let before = now.saturating_sub(millis(older));
-    let sql = Sql::new(&format!(
-        "DELETE FROM sender_log WHERE id IN (SELECT p.id FROM sender_log AS p WHERE p.state = '{state}' AND p.finished_at < $1
-         ORDER BY p.id LIMIT $2)"
+    let oldest = within_byte_limit(&format!(
+        "SELECT p.id FROM sender_log AS p WHERE p.state = '{state}' AND p.finished_at < $1 ORDER BY p.id LIMIT $2"
     ));
+    let sql = Sql::new(&format!("DELETE FROM sender_log WHERE id IN ({oldest})"));
     let purged = conn
         .run(&sql, &[Arg::Int(before), Arg::Int(PURGED_AT_ONCE)])
         .await?;
     conn.commit().await?;
     Ok(purged)
-}
-
-/// How many rows one [`purge`] deletes at most.
-pub(crate) const fn purged_at_once() -> u64 {
-    PURGED_AT_ONCE.unsigned_abs()
 }

@@ -4,6 +4,7 @@ use std::sync::LazyLock;
 
 use bytes::Bytes;
 
+use super::super::byte_limit::{MAX_BYTES, within_byte_limit};
 use super::super::conn::{Arg, Conn, Reply, Row, Sql, Statement};
 use super::super::entry::{AWAITING_RECEIPT, DATABASE_CHANGED, DATABASE_CHANGED_DETAIL, MAY_REPEAT};
 use super::super::write::{self, Image, Last};
@@ -26,18 +27,22 @@ const TURN: &str = "CASE
                  WHERE l.target = sender_log.target AND l.order_group = sender_log.order_group AND l.turn IS NOT NULL
                    AND l.id < sender_log.id) THEN 'waiting'
     ELSE 'first' END";
-const OLDEST_NEW: &str =
-    "id IN (SELECT n.id FROM sender_log AS n WHERE n.target = $1 AND n.turn = 'new' ORDER BY n.id LIMIT $2)";
+
+/// Updates a target's oldest new rows. PostgreSQL leaves their payloads where they are, so it needs no limit of bytes.
+fn update_oldest_new(assignments: &str, returning: &str) -> Sql {
+    let oldest =
+        "SELECT n.id FROM sender_log AS n WHERE n.target = $1 AND n.turn = 'new' ORDER BY n.id LIMIT $2";
+    let update = |ids: &str| format!("UPDATE sender_log SET {assignments} WHERE id IN ({ids}){returning}");
+    Sql::each(&update(&within_byte_limit(oldest)), &update(oldest))
+}
 
 pub(in crate::outbox) static PLACE: LazyLock<Sql> =
-    LazyLock::new(|| Sql::new(&format!("UPDATE sender_log SET turn = {TURN} WHERE {OLDEST_NEW}")));
+    LazyLock::new(|| update_oldest_new(&format!("turn = {TURN}"), ""));
 
 /// [`PLACE`], ahead of everything that is due at `$3` or later.
 pub(in crate::outbox) static PLACE_AHEAD: LazyLock<Sql> = LazyLock::new(|| {
-    Sql::new(&format!(
-        "UPDATE sender_log SET turn = {TURN}, due_at = CASE WHEN due_at < $3 THEN due_at ELSE $3 - 1 END
-         WHERE {OLDEST_NEW} RETURNING turn"
-    ))
+    let assignments = format!("turn = {TURN}, due_at = CASE WHEN due_at < $3 THEN due_at ELSE $3 - 1 END");
+    update_oldest_new(&assignments, " RETURNING turn")
 });
 
 const COLUMNS: &str =
@@ -253,9 +258,14 @@ async fn choose(
     done: &mut Stepped,
 ) -> Result<Vec<Chosen>, OutboxError> {
     let mut chosen = Vec::with_capacity(due.len());
-    let mut parking = Vec::new();
+    let (mut parking, mut parked_bytes) = (Vec::new(), 0);
     for row in due {
+        if parked_bytes >= MAX_BYTES {
+            (*bytes, done.more) = (0, true);
+            break;
+        }
         let id = row.int(0)?;
+        let size = u64::try_from(row.int(8)?).unwrap_or(0);
         let unsure_since = row.int_or_null(5)?;
         let round_attempts = row.int(3)?;
         let owner = row.text(6)?;
@@ -305,9 +315,9 @@ async fn choose(
                 finished_at: Some(now),
                 last,
             });
+            parked_bytes += size;
             continue;
         }
-        let size = u64::try_from(row.int(8)?).unwrap_or(0);
         if size > *bytes && !(chosen.is_empty() && *bytes == want.bytes) {
             *bytes = 0;
             break;

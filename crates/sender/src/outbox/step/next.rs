@@ -3,6 +3,7 @@
 use std::sync::LazyLock;
 
 use super::super::OutboxError;
+use super::super::byte_limit::within_byte_limit;
 use super::super::conn::{Arg, Conn, Row, Sql};
 use super::{Stepped, UNTIL_RELEASED, Want, ids};
 
@@ -27,10 +28,10 @@ pub(in crate::outbox) static ONLY_NEXT_DUE: LazyLock<Sql> = LazyLock::new(|| {
 });
 
 pub(in crate::outbox) static FAR_AHEAD: LazyLock<Sql> = LazyLock::new(|| {
-    Sql::new(&format!(
+    Sql::new(&within_byte_limit(&format!(
         "SELECT id FROM sender_log WHERE target = $1 AND turn = 'first' AND state = 'pending'
            AND due_at > $2 AND due_at < {UNTIL_RELEASED} ORDER BY due_at DESC LIMIT $3"
-    ))
+    )))
 });
 
 /// What nobody has is due now; what somebody has is due when a lease that began now would be over. Written so that no index but that of the ids can

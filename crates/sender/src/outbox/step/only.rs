@@ -4,6 +4,7 @@ use std::collections::HashSet;
 use std::sync::LazyLock;
 
 use super::super::OutboxError;
+use super::super::byte_limit::within_byte_limit;
 use super::super::conn::{Arg, Conn, Sql};
 use super::super::enqueue::parse_state;
 use super::super::write::{self, Line};
@@ -12,10 +13,10 @@ use super::{Holder, Standing, Stepped, UNTIL_RELEASED, ids};
 
 // Written so that no index but that of the ids can be taken: those are few, and what is new may be much.
 pub(in crate::outbox) static ONLY_PLACE: LazyLock<Sql> = LazyLock::new(|| {
-    Sql::new(
-        "UPDATE sender_log SET turn = 'first'
-         WHERE id IN (SELECT CAST(value ->> 'id' AS BIGINT) FROM {rows}) AND COALESCE(turn, '') = 'new' AND COALESCE(order_group, '') = ''",
-    )
+    let new = "SELECT id FROM sender_log
+        WHERE id IN (SELECT CAST(value ->> 'id' AS BIGINT) FROM {rows}) AND COALESCE(turn, '') = 'new' AND COALESCE(order_group, '') = ''";
+    let update = |ids: &str| format!("UPDATE sender_log SET turn = 'first' WHERE id IN ({ids})");
+    Sql::each(&update(&within_byte_limit(new)), &update(new))
 });
 
 pub(in crate::outbox) static ONLY_STANDINGS: LazyLock<Sql> = LazyLock::new(|| {

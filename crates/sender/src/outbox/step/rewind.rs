@@ -2,13 +2,14 @@
 
 use std::sync::LazyLock;
 
+use super::super::byte_limit::{SIZE, has_reached_limit, within_byte_limit};
 use super::super::conn::{Arg, Conn, Sql};
 use super::super::entry::MAY_REPEAT;
 
 /// An event that lies further ahead than this, in milliseconds, had a wrong time.
 const TOLERANCE: i64 = 60_000;
 const LOOK_EVERY: i64 = 10_000;
-const AT_ONCE: u64 = 5_000;
+const AT_ONCE: i64 = 5_000;
 
 /// A pending message that was attempted, enqueued or resent after `$1`. The largest `due_at` is no
 /// time, but [`UNTIL_RELEASED`](super::UNTIL_RELEASED).
@@ -33,6 +34,9 @@ static FIND: LazyLock<Sql> = LazyLock::new(|| {
 
 /// A lease and the wait for a receipt keep their length. Everything else is due at once.
 static REWIND: LazyLock<Sql> = LazyLock::new(|| {
+    let ids = within_byte_limit(&format!(
+        "SELECT id FROM sender_log WHERE {PENDING} UNION ALL SELECT id FROM sender_log WHERE {PARKED} LIMIT {AT_ONCE}"
+    ));
     Sql::new(&format!(
         "UPDATE sender_log SET state = 'pending', turn = COALESCE(turn, 'new'), finished_at = NULL,
             due_at = CASE WHEN lease_owner IS NOT NULL OR last_outcome = 'accepted' AND rounds_since IS NOT NULL
@@ -42,8 +46,7 @@ static REWIND: LazyLock<Sql> = LazyLock::new(|| {
             rounds_since = CASE WHEN rounds_since > $3 AND lease_owner IS NULL THEN $3 ELSE rounds_since END,
             unsure_since = CASE WHEN unsure_since > $3 AND enqueued_at < $3 THEN enqueued_at
                 WHEN unsure_since > $3 THEN $3 ELSE unsure_since END
-        WHERE id IN (SELECT id FROM sender_log WHERE {PENDING}
-            UNION ALL SELECT id FROM sender_log WHERE {PARKED} LIMIT {AT_ONCE})"
+        WHERE id IN ({ids}) RETURNING {SIZE}"
     ))
 });
 
@@ -69,8 +72,8 @@ impl ClockWatch {
         if !std::mem::take(&mut self.has_more) && conn.row(&FIND, &args[..2]).await?.is_none() {
             return Ok(0);
         }
-        let corrected = conn.run(&REWIND, &args).await?;
-        self.has_more = corrected == AT_ONCE;
-        Ok(corrected)
+        let corrected = conn.rows(&REWIND, &args).await?;
+        self.has_more = has_reached_limit(&corrected, AT_ONCE)?;
+        Ok(corrected.len() as u64)
     }
 }
