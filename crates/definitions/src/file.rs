@@ -2,7 +2,7 @@
 
 use std::collections::{HashMap, HashSet};
 use std::fmt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use serde::{Serialize, Serializer};
 use sha2::{Digest as _, Sha256};
@@ -51,6 +51,7 @@ impl fmt::Display for Faults {
 #[derive(Debug, Clone)]
 pub struct Definitions {
     file: File,
+    path: Option<PathBuf>,
     /// Each workspace comes before its clients.
     pub(super) entries: Vec<Entry>,
 }
@@ -68,7 +69,15 @@ impl Definitions {
             true => text_file::read_from(std::io::stdin().lock(), MAX_BYTES),
             false => text_file::read(path, MAX_BYTES),
         };
-        Self::parse(&text.map_err(|error| Faults(vec![error.to_string()]))?.text)
+        let mut definitions = Self::parse(&text.map_err(|error| Faults(vec![error.to_string()]))?.text)?;
+        definitions.path = (path.as_os_str() != "-" && path.is_file()).then(|| path.to_owned());
+        Ok(definitions)
+    }
+
+    /// The file that they are from, if it can be read again. A pipe cannot.
+    #[must_use]
+    pub fn path(&self) -> Option<&Path> {
+        self.path.as_deref()
     }
 
     /// Reads JSON if the text starts with `{`, which TOML never does, and TOML otherwise.
@@ -126,7 +135,11 @@ impl Definitions {
             );
         }
         entries.extend(file.operators.iter().map(|o| entry(Kind::Operator, None, o)));
-        let definitions = Self { file, entries };
+        let definitions = Self {
+            file,
+            path: None,
+            entries,
+        };
         Faults::check(definitions.faults()).map(|()| definitions)
     }
 
@@ -146,6 +159,7 @@ impl Definitions {
     pub(super) fn of_entries(entries: Vec<Entry>) -> Self {
         Self {
             file: File::default(),
+            path: None,
             entries,
         }
     }

@@ -15,6 +15,7 @@ mod matching;
 mod names;
 mod plan;
 mod push_headers;
+mod record;
 mod registry;
 mod shown;
 mod start;
@@ -24,13 +25,18 @@ pub use export::{Export, Format, export};
 pub use file::{Definitions, Faults};
 pub use names::{DEMO_CONSUMER, DEMO_PRODUCER, DEMO_WORKSPACE, FIRST_OPERATOR, looks_alike};
 pub use plan::{Action, Change, Difference, Failed, Plan, plan};
+pub use record::{Applied, AppliedEntry, Done, Noted};
 pub use registry::{Created, Entry, Existing, Kind, Registry, Settings, inventory, request};
 pub use shown::shown_text;
-pub use start::{Applied, AppliedEntry, Changed, changed};
+pub use start::{Changed, changed};
 
 /// The route below the base URL that applies definitions with fixed ids and secrets. It exists only
 /// on a bus that allows them.
 pub const FIXED_ROUTE: &str = "testing/definitions";
+
+/// The route below the base URL that takes a list of [`Done`] for the record of a bus on one machine. It answers
+/// with [`Noted`].
+pub const RECORD_ROUTE: &str = "definitions/applied";
 
 #[cfg(test)]
 mod tests;

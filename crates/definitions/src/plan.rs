@@ -64,6 +64,9 @@ pub struct Change {
     /// The secret that the bus has generated for a new client.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub client_secret: Option<ClientSecret>,
+    /// The index of its entry in the definitions. An unlisted client has none.
+    #[serde(skip)]
+    pub entry: Option<usize>,
 }
 
 impl Change {
@@ -78,6 +81,7 @@ impl Change {
             settings: BTreeMap::new(),
             replaces_secret: false,
             client_secret: None,
+            entry: None,
         }
     }
 
@@ -281,6 +285,7 @@ impl Plan<'_> {
                 definitions.workspace_of(entry),
             );
             change.tenant = entry.parent.and_then(|parent| Some(found[parent]?.id.clone()));
+            change.entry = Some(index);
             change.id.clone_from(&entry.id);
             if let Some(existing) = existing {
                 change.id = Some(existing.id.clone());
@@ -378,12 +383,12 @@ impl Plan<'_> {
     }
 
     /// Makes the changes. `done` gets each one at once, with the client's fixed secret if it has
-    /// one, so that a later failure loses no generated secret. Returns the id of each entry.
+    /// one, so that a later failure loses no generated secret.
     pub async fn apply<R: Registry>(
         mut self,
         registry: &mut R,
         mut done: impl FnMut(&Change, Option<&ClientSecret>) -> Result<(), R::Error> + Send,
-    ) -> Result<Vec<Option<String>>, Failed<R::Error>> {
+    ) -> Result<(), Failed<R::Error>> {
         for (index, settings) in std::mem::take(&mut self.releases) {
             let change = &self.changes[index];
             let released = registry.update(&change.with(settings)).await;
@@ -401,8 +406,7 @@ impl Plan<'_> {
             };
             result.map_err(|error| Failed::Write(change.describe(), error))?;
         }
-        self.changes.truncate(self.entries.len());
-        Ok(self.changes.into_iter().map(|change| change.id).collect())
+        Ok(())
     }
 }
 

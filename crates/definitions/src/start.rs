@@ -1,45 +1,19 @@
-//! What a start applies of a file: only the settings that have changed in it since the last start.
+//! What a start applies of a file: only the settings that have changed in it since they were last applied.
 //!
 //! Every other setting gets the value that the bus has, and an entry that an admin has deleted is left out. An
 //! ordinary [plan](crate::plan()) of the result then undoes nothing that an admin has done.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{HashMap, HashSet};
 
-use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use storybus_core::ops::admin::push_settings::is_same_origin;
 
-use super::file::{Definitions, digest_of};
+use super::file::Definitions;
 use super::names::is_built_in;
 use super::plan::differences;
 use super::push_headers::PUSH_HEADERS;
+use super::record::{Applied, AppliedEntry};
 use super::registry::{Entry, Existing, Kind, name, workspaces};
-
-/// What a start has applied. The next one compares its file with this.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Applied {
-    /// One for each entry of the file, in its order.
-    pub entries: Vec<AppliedEntry>,
-}
-
-/// One entry of an applied file.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct AppliedEntry {
-    kind: Kind,
-    /// Its name in the file.
-    name: String,
-    /// The index of its workspace among the entries.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    parent: Option<usize>,
-    /// Its id on the bus, also after its deletion.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub id: Option<String>,
-    /// A digest of each setting that the file has. Defaults have none, so a new release's settings change no entry.
-    settings: BTreeMap<String, String>,
-    /// A slow, salted hash of its fixed secret.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub secret: Option<String>,
-}
 
 /// The part of a file that a start applies.
 pub struct Changed {
@@ -71,80 +45,6 @@ impl Changed {
         let described = self.definitions.describe(&self.definitions.entries[place]);
         self.left_alone
             .push(format!("{described}: the bus keeps its own secret"));
-    }
-}
-
-impl Applied {
-    /// The record of this file, without the hashes of its secrets, and with only its fixed ids.
-    #[must_use]
-    pub fn of(definitions: &Definitions) -> Self {
-        let entries = definitions.entries.iter().map(|entry| {
-            let written =
-                (entry.settings.iter().chain(&entry.state)).filter(|(key, _)| entry.written.contains(key));
-            AppliedEntry {
-                kind: entry.kind,
-                name: name(&entry.settings).to_owned(),
-                parent: entry.parent,
-                id: entry.id.clone(),
-                settings: written
-                    .map(|(key, value)| (key.clone(), digest_of(value.clone())))
-                    .collect(),
-                secret: None,
-            }
-        });
-        Self {
-            entries: entries.collect(),
-        }
-    }
-
-    /// For each entry of a newer record, the same one in this record: that with its fixed id, or else with its name.
-    #[must_use]
-    pub fn predecessors(&self, newer: &Self) -> Vec<Option<&AppliedEntry>> {
-        Vec::from_iter(
-            self.places_of(newer)
-                .into_iter()
-                .map(|index| self.entries.get(index?)),
-        )
-    }
-
-    /// The record of a start that has applied the edits of a newer file only in part. Each of those settings counts as
-    /// edited at the next start, whether the file keeps the edit or takes it back.
-    #[must_use]
-    pub fn interrupted_by(&self, newer: &Self) -> Self {
-        let mut record = self.clone();
-        for (index, entry) in self.places_of(newer).into_iter().zip(&newer.entries) {
-            if let Some(index) = index {
-                let (old, new) = (&self.entries[index].settings, &entry.settings);
-                let edited = old
-                    .keys()
-                    .chain(new.keys())
-                    .filter(|key| old.get(*key) != new.get(*key));
-                let unknown = edited.map(|key| (key.clone(), String::new()));
-                record.entries[index].settings.extend(unknown);
-            }
-        }
-        record
-    }
-
-    fn places_of(&self, newer: &Self) -> Vec<Option<usize>> {
-        let fixed = HashSet::<&str>::from_iter(newer.entries.iter().filter_map(|it| it.id.as_deref()));
-        let (mut by_id, mut by_name) = (HashMap::new(), HashMap::new());
-        for (index, entry) in self.entries.iter().enumerate() {
-            match entry.id.as_deref().filter(|id| fixed.contains(id)) {
-                Some(id) => by_id.insert(id, index),
-                None => by_name.insert((entry.kind, entry.parent, &entry.name), index),
-            };
-        }
-        let mut found = Vec::<Option<usize>>::new();
-        for entry in &newer.entries {
-            let parent = entry.parent.and_then(|parent| found[parent]);
-            let namesake = by_name.get(&(entry.kind, parent, &entry.name));
-            found.push(match &entry.id {
-                Some(id) => by_id.get(id.as_str()).copied(),
-                None => namesake.copied(),
-            });
-        }
-        found
     }
 }
 

@@ -19,7 +19,7 @@ pub const CREDENTIALS: &str = "credentials.json";
 pub const CLIENTS: &str = "clients";
 /// The progress of the first start. It exists only next to a database.
 pub(crate) const FIRST_START: &str = "first-start.json";
-/// What the last start has applied of its definitions.
+/// What was last applied of the definitions.
 pub(crate) const APPLIED_DEFINITIONS: &str = "definitions-applied.json";
 /// In its place, releases up to 0.14 stored a digest of the whole file.
 pub(crate) const DEFINITIONS_DIGEST: &str = "definitions-digest";

@@ -1,17 +1,18 @@
-//! `serve --definitions`: applies what has changed in the file since the last start.
+//! `serve --definitions`: applies what has changed in the file since it was last applied.
 
 use std::path::Path;
 
 use anyhow::Result;
 use storybus_core::Bus;
 use storybus_definitions::{
-    Action, Applied, AppliedEntry, Changed, Definitions, Existing, Failed, Registry as _, changed, inventory,
-    plan, write_client_file,
+    Action, Applied, AppliedEntry, Change, Changed, Definitions, Done, Existing, Failed, Kind, Registry as _,
+    changed, inventory, plan, write_client_file,
 };
 use storybus_host::private_file;
 use storybus_sqlite::Store;
 
 use crate::data::{APPLIED_DEFINITIONS, CLIENTS, DEFINITIONS_DIGEST};
+use crate::definitions_record::{self, disable_removed, enable_returned, hash_secrets};
 use crate::definitions_route::{Local, describe};
 
 /// Applies the definitions to the bus in the directory `data`, and writes the clients' credentials there. `is_new`
@@ -36,19 +37,25 @@ pub(crate) async fn apply(
         tracing::warn!(warning, "a definition matches no message");
     }
     let mut local = Local::of_host(bus, store);
-    let last = match is_new {
+    let mut last = match is_new {
         true => None,
         false => last_applied(bus, definitions, data).await?,
     };
+    let all = inventory(&mut local).await?;
+    if let Some(last) = &mut last {
+        last.forget_deleted(&all);
+    }
     let mut now = Applied::of(definitions);
     let before = last.as_ref().map(|last| last.predecessors(&now));
     hash_secrets(bus, definitions, &mut now, before.as_deref().unwrap_or_default()).await?;
     let changes = match &before {
-        Some(before) => only_edits(&mut local, definitions, &mut now, before).await?,
+        Some(before) => only_edits(&mut local, definitions, &mut now, before, &all).await?,
         None => Changed::everything(definitions),
     };
-    match write(&mut local, &changes, &mut now, &data.join(CLIENTS), base_url).await {
-        Ok(()) => record(&now, data),
+    let (last, mut made) = (last.unwrap_or_default(), Vec::new());
+    let written = write(&mut local, &changes, &mut made, &data.join(CLIENTS), base_url).await;
+    match written {
+        Ok(()) => {}
         Err(Failed::Conflicts(error)) if !changes.has_edits => tracing::error!(
             %error,
             "nothing of the definitions was applied: the file is unchanged, but conflicts with the bus now. {ADVICE}"
@@ -58,20 +65,52 @@ pub(crate) async fn apply(
             "the unchanged definitions were applied only in part. The bus serves, and its next start tries again"
         ),
         Err(failed) => {
-            if let (Failed::Write(..), Some(last)) = (&failed, &last) {
-                record(&last.interrupted_by(&Applied::of(definitions)), data);
+            if let Failed::Write(..) = failed {
+                let file = Applied::of(definitions);
+                let mut partial = last.interrupted_by(&file);
+                partial.note(Done::of(definitions, &now, &made, false), &file);
+                record(&partial, data);
             }
             return Err(describe(failed));
+        }
+    }
+    for change in made {
+        if let Some(index) = change.entry {
+            now.entries[index].id = change.id;
+        }
+    }
+    let switched = switch_clients(bus, &mut local, &mut now, &last, &all).await;
+    record(&now, data);
+    switched
+}
+
+/// Disables the clients that have left the file, and enables those that are back.
+async fn switch_clients(
+    bus: &Bus,
+    local: &mut Local<'_>,
+    now: &mut Applied,
+    last: &Applied,
+    all: &[Existing],
+) -> Result<()> {
+    let removed = now.inherit(last, all);
+    // First, because the last admin cannot be disabled.
+    enable_returned(bus, local, now).await?;
+    for (index, client) in removed {
+        match disable_removed(bus, local, &mut now.entries[index]).await {
+            Err(error) if client.kind == Kind::Operator => tracing::error!(
+                error = format!("{error:#}"),
+                "an operator that has left the definitions stays enabled, and the next start tries again"
+            ),
+            disabled => disabled?,
         }
     }
     Ok(())
 }
 
-/// What the last start has applied. `None`: all of the file is to be applied.
+/// What was last applied. `None`: all of the file is to be applied.
 async fn last_applied(bus: &Bus, definitions: &Definitions, data: &Path) -> Result<Option<Applied>> {
     let file = data.join(APPLIED_DEFINITIONS);
-    let stored = private_file::read(&file).map_err(anyhow::Error::from).transpose();
-    let is_unchanged = match stored.map(|bytes| anyhow::Ok(serde_json::from_slice(&bytes?)?)) {
+    let is_unchanged = match definitions_record::read(data).transpose() {
         Some(Ok(applied)) => return Ok(Some(applied)),
         Some(Err(error)) => {
             tracing::error!(
@@ -93,35 +132,15 @@ async fn last_applied(bus: &Bus, definitions: &Definitions, data: &Path) -> Resu
     Ok(Some(applied))
 }
 
-/// Adds the hashes of the fixed secrets to a record. An unchanged secret keeps its hash.
-async fn hash_secrets(
-    bus: &Bus,
-    definitions: &Definitions,
-    record: &mut Applied,
-    before: &[Option<&AppliedEntry>],
-) -> Result<()> {
-    let hasher = &bus.ports().hasher;
-    for (index, (entry, record)) in definitions.entries().iter().zip(&mut record.entries).enumerate() {
-        let Some(secret) = &entry.secret else {
-            continue;
-        };
-        record.secret = match before.get(index).and_then(|it| (*it)?.secret.clone()) {
-            Some(hash) if hasher.verify(&secret.0, &hash).await? => Some(hash),
-            _ => Some(hasher.hash(&secret.0).await?),
-        };
-    }
-    Ok(())
-}
-
 /// The part of the file that has changed. It logs the other differences between the file and the bus.
 async fn only_edits(
     local: &mut Local<'_>,
     definitions: &Definitions,
     now: &mut Applied,
     before: &[Option<&AppliedEntry>],
+    all: &[Existing],
 ) -> Result<Changed> {
-    let all = inventory(local).await?;
-    let mut changes = changed(definitions, now, before, &all);
+    let mut changes = changed(definitions, now, before, all);
     for (place, index) in changes.indices.clone().into_iter().enumerate() {
         let (entry, record) = (&definitions.entries()[index], &now.entries[index]);
         let Some(secret) = &entry.secret else {
@@ -146,11 +165,11 @@ async fn only_edits(
     Ok(changes)
 }
 
-/// Makes the changes, and notes the ids of new entries in `now`.
+/// Makes the changes, and adds each to `made`, with the index of its entry in the file.
 async fn write(
     local: &mut Local<'_>,
     changes: &Changed,
-    now: &mut Applied,
+    made: &mut Vec<Change>,
     folder: &Path,
     base_url: &str,
 ) -> Result<(), Failed<anyhow::Error>> {
@@ -159,6 +178,10 @@ async fn write(
         tracing::warn!(warning, "a definition may not be meant");
     }
     let applied = plan.apply(local, |change, fixed| {
+        made.push(Change {
+            entry: change.entry.map(|place| changes.indices[place]),
+            ..change.clone()
+        });
         let file = write_client_file(folder, base_url, change, fixed)?;
         let credentials = file.map(|file| file.display().to_string());
         let (kind, name, id) = (change.kind.noun(), change.name.as_str(), change.id.as_deref());
@@ -175,25 +198,14 @@ async fn write(
         }
         Ok(())
     });
-    for (index, id) in changes.indices.iter().zip(applied.await?) {
-        now.entries[*index].id = id;
-    }
-    Ok(())
+    applied.await
 }
 
 fn record(applied: &Applied, data: &Path) {
-    let (file, bytes) = (
-        data.join(APPLIED_DEFINITIONS),
-        serde_json::json!(applied).to_string(),
-    );
-    let is_stored = private_file::read(&file).is_ok_and(|last| last.as_deref() == Some(bytes.as_bytes()));
-    if !is_stored && let Err(error) = private_file::write(&file, bytes.as_bytes()) {
-        return tracing::warn!(
-            %error,
-            file = %file.display(),
+    if let Err(error) = definitions_record::write(applied, data) {
+        tracing::warn!(
+            error = format!("{error:#}"),
             "cannot record that the definitions were applied, so the next start applies their edits again; check the disk, and restart"
         );
     }
-    // It is never read next to the record, so a failure does no harm.
-    let _ = std::fs::remove_file(data.join(DEFINITIONS_DIGEST));
 }

@@ -1,6 +1,8 @@
-//! Applies definitions to the bus of this process: for `storybus apply` with fixed ids and secrets, which the
-//! operator API does not take. A start uses the same registry.
+//! The routes for `storybus apply` that only a bus on one machine has. One takes the entries that were applied, for
+//! the next start. The other applies definitions with fixed ids and secrets, which the operator API does not take. A start
+//! uses the same registry.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use anyhow::{Result, anyhow};
@@ -18,14 +20,17 @@ use storybus_core::domain::refusal::Refusal;
 use storybus_core::ops::admin::{Fixed, MAX_PAGE, members_of, settings_of};
 use storybus_core::ops::rights::{Principal, SecretsHandle};
 use storybus_definitions::{
-    Created, Definitions, Entry, Existing, FIXED_ROUTE, Failed, Kind, Registry, Settings, plan, request,
+    Applied, Change, Created, Definitions, Done, Entry, Existing, FIXED_ROUTE, Failed, Kind, Noted,
+    RECORD_ROUTE, Registry, Settings, plan, request,
 };
 use storybus_protocol::admin::{ClientSecret, Limits, Tenant};
 use storybus_protocol::id::ConnectionId;
 use storybus_protocol::rights::{ControlQueue, ManageBus, ManageWorkspace, ViewAccount, ViewWorkspace};
 use storybus_sqlite::Store;
 use tokio::sync::Mutex;
+use tokio::task::spawn_blocking;
 
+use crate::definitions_record::{self, enable_returned, hash_secrets};
 use crate::first_start::said;
 use crate::layers::bearer_token;
 
@@ -37,11 +42,25 @@ pub(crate) fn describe(failed: Failed<anyhow::Error>) -> anyhow::Error {
     }
 }
 
-/// The route for fixed ids and secrets. Requests take turns, so that two cannot create the same client.
-pub(crate) fn route(bus: Bus, store: Store) -> Router {
-    Router::new()
-        .route(&format!("/v1/{FIXED_ROUTE}"), post(answer))
-        .with_state((bus, store, Arc::default()))
+/// What the routes work on.
+pub(crate) struct Target {
+    pub(crate) bus: Bus,
+    pub(crate) store: Store,
+    /// The data directory.
+    pub(crate) data: PathBuf,
+    /// The file that the bus has started with.
+    pub(crate) file: Option<PathBuf>,
+}
+
+/// Requests take turns, so that two cannot create the same client, or overwrite each other's record.
+type Shared = Arc<(Target, Mutex<()>)>;
+
+pub(crate) fn routes(target: Target, allows_fixed: bool) -> Router {
+    let mut routes = Router::new().route(&format!("/v1/{RECORD_ROUTE}"), post(take_done));
+    if allows_fixed {
+        routes = routes.route(&format!("/v1/{FIXED_ROUTE}"), post(apply_fixed));
+    }
+    routes.with_state(Arc::new((target, Mutex::default())))
 }
 
 /// The caller, who must be an admin of all workspaces.
@@ -54,14 +73,37 @@ pub(crate) async fn admin_of_all(
     Ok((principal, operator))
 }
 
-async fn answer(
-    State((bus, store, turn)): State<(Bus, Store, Arc<Mutex<()>>)>,
+async fn take_done(
+    State(shared): State<Shared>,
     Extension(body): Extension<Body>,
     uri: Uri,
     headers: HeaderMap,
 ) -> Response {
+    let (target, turn) = &*shared;
     let answered = async {
-        let (principal, operator) = admin_of_all(&bus, &headers).await?;
+        let mut local = Local::of_admin(target, &headers).await?;
+        let done = match body {
+            Body::Complete(body) => serde_json::from_slice(&body).ok(),
+            _ => None,
+        };
+        let why = "this is no list of applied entries; use the release of storybus that the bus has";
+        let done = done.ok_or_else(|| Refusal::request_invalid("", why))?;
+        let _turn = turn.lock().await;
+        let noted = target.note(&mut local, done).await;
+        Ok(answer("/definitions/applied", &local, &json!(noted)))
+    };
+    answered.await.unwrap_or_else(|refusal| refuse(&uri, refusal))
+}
+
+async fn apply_fixed(
+    State(shared): State<Shared>,
+    Extension(body): Extension<Body>,
+    uri: Uri,
+    headers: HeaderMap,
+) -> Response {
+    let (target, turn) = &*shared;
+    let answered = async {
+        let mut local = Local::of_admin(target, &headers).await?;
         let Body::Complete(body) = body else {
             let why =
                 format!("definitions with fixed values may have {MAX_BODY} bytes as JSON; split the file");
@@ -69,49 +111,109 @@ async fn answer(
         };
         let definitions = Definitions::parse(&String::from_utf8_lossy(&body))
             .map_err(|faults| Refusal::request_invalid("", faults.to_string()))?;
-        let local = Local {
-            bus: &bus,
-            store: &store,
-            caller: Some(operator.clone()),
-            principal,
-        };
         let _turn = turn.lock().await;
-        let report = report(local, &definitions, uri.query() == Some("dry_run")).await;
-        let outcome = Outcome {
-            route: Some("/testing/definitions"),
-            connection: Some(operator),
-            ..Outcome::default()
-        };
-        let headers = [(CONTENT_TYPE, "application/json"), (CACHE_CONTROL, "no-store")];
-        Ok((headers, Extension(outcome), report.to_string()).into_response())
+        let report = target
+            .apply(&mut local, &definitions, uri.query() == Some("dry_run"))
+            .await;
+        Ok(answer("/testing/definitions", &local, &report))
     };
-    answered
-        .await
-        .unwrap_or_else(|refusal| storybus_api::refuse(&Method::POST, uri.path(), refusal).map(Into::into))
+    answered.await.unwrap_or_else(|refusal| refuse(&uri, refusal))
 }
 
-/// The changes that were made, also before a failure: they have the only copy of new secrets.
-async fn report(mut local: Local<'_>, definitions: &Definitions, dry_run: bool) -> Value {
-    let mut changes = Vec::new();
-    let plan = plan(definitions, &mut local).await;
-    let warnings = plan
-        .as_ref()
-        .map(|plan| plan.warnings().to_vec())
-        .unwrap_or_default();
-    let result = match plan {
-        Ok(plan) if dry_run => return json!({"changes": plan.changes(), "warnings": warnings}),
-        Ok(plan) => {
-            let applied = plan.apply(&mut local, |change, _| {
-                changes.push(change.clone());
-                Ok(())
-            });
-            applied.await.map(drop)
-        }
-        Err(failed) => Err(failed),
+fn answer(route: &'static str, local: &Local<'_>, body: &Value) -> Response {
+    let outcome = Outcome {
+        route: Some(route),
+        connection: local.caller.clone(),
+        ..Outcome::default()
     };
-    let conflict = matches!(result, Err(Failed::Conflicts(_)));
-    let error = result.err().map(|failed| format!("{:#}", describe(failed)));
-    json!({"changes": changes, "warnings": warnings, "error": error, "conflict": conflict})
+    let headers = [(CONTENT_TYPE, "application/json"), (CACHE_CONTROL, "no-store")];
+    (headers, Extension(outcome), body.to_string()).into_response()
+}
+
+fn refuse(uri: &Uri, refusal: Refusal) -> Response {
+    storybus_api::refuse(&Method::POST, uri.path(), refusal).map(Into::into)
+}
+
+impl Target {
+    /// The changes that were made, also before a failure: they have the only copy of new secrets.
+    async fn apply(&self, local: &mut Local<'_>, definitions: &Definitions, dry_run: bool) -> Value {
+        let mut changes = Vec::new();
+        let plan = plan(definitions, local).await;
+        let warnings = plan
+            .as_ref()
+            .map(|plan| plan.warnings().to_vec())
+            .unwrap_or_default();
+        let result = match plan {
+            Ok(plan) if dry_run => return json!({"changes": plan.changes(), "warnings": warnings}),
+            Ok(plan) => {
+                let applied = plan.apply(local, |change, _| {
+                    changes.push(change.clone());
+                    Ok(())
+                });
+                applied.await
+            }
+            Err(failed) => Err(failed),
+        };
+        let noted = self
+            .note_fixed(local, definitions, &changes, result.is_ok())
+            .await;
+        let noted = noted.unwrap_or_else(not_noted);
+        let conflict = matches!(result, Err(Failed::Conflicts(_)));
+        let error = result.err().map(|failed| format!("{:#}", describe(failed)));
+        json!({"changes": changes, "warnings": warnings, "error": error, "conflict": conflict, "noted": noted})
+    }
+
+    async fn note_fixed(
+        &self,
+        local: &mut Local<'_>,
+        definitions: &Definitions,
+        changes: &[Change],
+        is_complete: bool,
+    ) -> Result<Noted> {
+        // The hashes are slow.
+        if changes.is_empty() || self.read_record().await?.is_none() {
+            return Ok(Noted::default());
+        }
+        let mut record = Applied::of(definitions);
+        hash_secrets(&self.bus, definitions, &mut record, &[]).await?;
+        Ok(self
+            .note(local, Done::of(definitions, &record, changes, is_complete))
+            .await)
+    }
+
+    /// Writes these entries into the record, so that the next start does not take them for edits.
+    async fn note(&self, local: &mut Local<'_>, done: Vec<Done>) -> Noted {
+        let noted = async {
+            let Some(mut record) = self.read_record().await? else {
+                return Ok(Noted::default());
+            };
+            let file = self.file.clone();
+            // A file that is being edited may be invalid. The next start then sees which entries it has.
+            let served = spawn_blocking(move || Some(Applied::of(&Definitions::read(&file?).ok()?))).await?;
+            record.note(done, &served.unwrap_or_default());
+            let enabled = enable_returned(&self.bus, local, &mut record).await;
+            let data = self.data.clone();
+            spawn_blocking(move || definitions_record::write(&record, &data)).await??;
+            Ok(Noted {
+                has_record: true,
+                enabled: enabled?.into_iter().map(Into::into).collect(),
+                error: None,
+            })
+        };
+        noted.await.unwrap_or_else(not_noted)
+    }
+
+    async fn read_record(&self) -> Result<Option<Applied>> {
+        let data = self.data.clone();
+        spawn_blocking(move || definitions_record::read(&data)).await?
+    }
+}
+
+fn not_noted(error: anyhow::Error) -> Noted {
+    Noted {
+        error: Some(format!("{error:#}")),
+        ..Noted::default()
+    }
 }
 
 pub(crate) struct Local<'a> {
@@ -130,6 +232,17 @@ impl<'a> Local<'a> {
             caller: None,
             principal: bus.as_host(),
         }
+    }
+
+    /// The registry as the request's caller sees it.
+    async fn of_admin(target: &'a Target, headers: &HeaderMap) -> Result<Self, Refusal> {
+        let (principal, operator) = admin_of_all(&target.bus, headers).await?;
+        Ok(Self {
+            bus: &target.bus,
+            store: &target.store,
+            caller: Some(operator),
+            principal,
+        })
     }
 
     async fn secrets(&self, client: &Existing) -> Result<SecretsHandle> {

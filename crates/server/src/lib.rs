@@ -11,6 +11,7 @@ mod consumers;
 mod counted;
 pub mod data;
 mod definitions_at_start;
+mod definitions_record;
 mod definitions_route;
 #[cfg(feature = "faults")]
 mod faults;

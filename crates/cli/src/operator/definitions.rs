@@ -11,7 +11,8 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use storybus_definitions::shown_text;
 use storybus_definitions::{
-    self as definitions, Action, Change, Definitions, FIXED_ROUTE, Failed, Format, Kind,
+    self as definitions, Action, Applied, Change, Definitions, Done, FIXED_ROUTE, Failed, Format, Kind,
+    Noted, RECORD_ROUTE,
 };
 use storybus_protocol::rule;
 use storybus_verify::ScratchWorkspace;
@@ -27,6 +28,8 @@ use crate::{output, private_file};
 
 /// How long the bus may take to apply a whole file.
 const LONG_WORK: Duration = Duration::from_secs(600);
+/// The bytes of applied entries in one request. One entry more fits into the bus's limit.
+const DONE_BYTES: usize = 200_000;
 
 pub(super) const APPLY_HELP: &str = "It creates what is missing and updates what differs. It never deletes, and a second run changes nothing. A setting that
 the file leaves out gets its default, except paused, disabled, role and tenants. New secrets are shown once.
@@ -205,9 +208,49 @@ fn run(api: &mut Api, definitions: &Definitions, report: &mut Report<'_>) -> Res
     if args.dry_run {
         return plan.changes().iter().try_for_each(|change| report.add(change));
     }
-    finished(plan.apply(api, |change, _| report.add(change)))?
-        .map(drop)
-        .map_err(failure)
+    let mut made = Vec::new();
+    let applied = finished(plan.apply(api, |change, _| {
+        made.push(change.clone());
+        report.add(change)
+    }))?;
+    let done = Done::of(definitions, &Applied::of(definitions), &made, applied.is_ok());
+    tell_bus(api, done);
+    applied.map_err(failure)
+}
+
+/// Tells a bus that starts with definitions what was applied. On AWS there is no such start, and no such route.
+fn tell_bus(api: &Api, done: Vec<Done>) {
+    let mut rest = done.into_iter().peekable();
+    while rest.peek().is_some() {
+        let (mut part, mut bytes) = (Vec::new(), 0);
+        while let Some(done) = rest.next_if(|_| bytes < DONE_BYTES) {
+            bytes += json!(done).to_string().len() + 1;
+            part.push(done);
+        }
+        let request = api.operator.post::<Noted>(RECORD_ROUTE, &part);
+        let noted = api.optional(request, &[rule::ROUTE_NOT_FOUND]);
+        let noted = noted
+            .map(Option::unwrap_or_default)
+            .unwrap_or_else(|failure| Noted {
+                error: Some(failure.to_string()),
+                ..Noted::default()
+            });
+        print_noted(&noted);
+        if !noted.has_record {
+            return;
+        }
+    }
+}
+
+fn print_noted(noted: &Noted) {
+    for id in &noted.enabled {
+        output::note(&format!("enabled {}, whose entry is back in the file", plain(id)));
+    }
+    if let Some(error) = &noted.error {
+        warn(&[format!(
+            "the bus has not noted what was applied ({error}). If it starts with --definitions, apply the file again, or restart it now"
+        )]);
+    }
 }
 
 /// Only the bus itself can set a fixed id or secret.
@@ -220,6 +263,8 @@ fn run_on_bus(api: &Api, definitions: &Definitions, report: &mut Report<'_>) -> 
         error: Option<String>,
         #[serde(default)]
         conflict: bool,
+        #[serde(default)]
+        noted: Noted,
     }
     let route = format!(
         "{FIXED_ROUTE}{}",
@@ -235,6 +280,7 @@ fn run_on_bus(api: &Api, definitions: &Definitions, report: &mut Report<'_>) -> 
     };
     warn(&answer.warnings);
     answer.changes.iter().try_for_each(|change| report.add(change))?;
+    print_noted(&answer.noted);
     let printable = |text: String| text.lines().map(plain).collect::<Vec<_>>().join("\n");
     match answer.error.map(printable) {
         None => Ok(()),
@@ -340,12 +386,6 @@ impl Report<'_> {
         };
         let [created, updated, unchanged] = [Action::Create, Action::Update, Action::Unchanged].map(count);
         let dry_run = self.args.dry_run;
-        // Such a bus still takes these edits for new ones.
-        if !dry_run && created + updated > 0 {
-            output::note(
-                "If a bus starts with this file (serve --definitions), restart it now. Otherwise a later start applies these edits again, over what an admin has changed since.",
-            );
-        }
         if self.args.common.json {
             return output::value(
                 &json!({"dry_run": dry_run, "changed": created + updated, "changes": self.changes}),

@@ -383,7 +383,17 @@ fn router(
         Some(planned) => planned_faults::around(routes, bus.clone(), planned),
         None => routes,
     };
-    let routes = routes.merge(routes_for_tests(&bus, store, options));
+    let definitions = definitions_route::Target {
+        bus: bus.clone(),
+        store: store.clone(),
+        data: options.data.clone(),
+        file: (options.definitions.as_ref()).and_then(|it| Some(it.path()?.to_owned())),
+    };
+    let routes = routes.merge(definitions_route::routes(
+        definitions,
+        options.allow_fixed_secrets,
+    ));
+    let routes = routes.merge(routes_for_tests(&bus, options));
     let monitoring = Monitoring {
         data: options.data.clone(),
         certificate: options.certificate.clone(),
@@ -396,11 +406,8 @@ fn router(
 }
 
 /// The routes that exist only with their flags.
-fn routes_for_tests(bus: &Bus, store: &Store, options: &Options) -> Router {
+fn routes_for_tests(bus: &Bus, options: &Options) -> Router {
     let mut routes = Router::new();
-    if options.allow_fixed_secrets {
-        routes = routes.merge(definitions_route::route(bus.clone(), store.clone()));
-    }
     if options.sqs {
         tracing::warn!("the SQS endpoint checks no credentials: use it only for tests");
         routes = routes.merge(sqs::routes(sqs::Sqs {

@@ -2,6 +2,7 @@
 
 mod property;
 mod restart;
+mod simulation;
 
 use serde_json::{Value, json};
 

@@ -237,6 +237,7 @@ fn an_edit_that_was_applied_in_part_can_be_taken_back() {
     let _bus = serve(&home, &["--definitions", &file]);
     let shown = json(&home, &["consumers", "show", "rundown"]);
     assert_eq!(shown["message_types"], json!(["story.context"]));
+    assert!(is_disabled(&home, "consumers", "web"));
 }
 
 #[test]
@@ -358,4 +359,105 @@ fn a_record_that_cannot_be_used_stops_no_start_and_undoes_nothing() {
     assert_eq!(names(&home, "consumers"), [] as [&str; 0]);
     logged(&home, "cannot be read");
     logged(&home, "cannot record");
+}
+
+fn is_disabled(home: &Home, kind: &str, name: &str) -> bool {
+    json(home, &[kind, "show", name])["disabled"] == true
+}
+
+#[test]
+fn a_client_that_leaves_the_file_is_disabled_once_and_enabled_when_it_returns() {
+    let home = Home::new();
+    let operators = "[[operators]]\nname = 'first operator'\n[[operators]]\nname = 'eve'\nrole = 'admin'\n";
+    let whole = format!("{FILE}{operators}");
+    let file = save(&home, &whole);
+    let flags = ["--definitions", &file];
+    serve(&home, &flags).kill();
+    let clients = [
+        ("producers", "planning"),
+        ("consumers", "rundown"),
+        ("operators", "eve"),
+    ];
+    let disabled = || clients.map(|(kind, name)| is_disabled(&home, kind, name));
+
+    // The first operator still answers.
+    save(&home, "[[operators]]\nname = 'other'\nrole = 'viewer'");
+    let bus = serve(&home, &flags);
+    assert_eq!(disabled(), [true; 3]);
+    logged(&home, "has left the definitions");
+    done(&home, &["consumers", "update", "rundown", "--enable"]);
+    bus.kill();
+    let _bus = serve(&home, &flags);
+    assert_eq!(disabled(), [true, false, true]);
+
+    // The admin's own disabling stays.
+    done(&home, &["consumers", "update", "rundown", "--disable"]);
+    done(&home, &["apply", &save(&home, &whole)]);
+    assert_eq!(disabled(), [false, true, false]);
+}
+
+#[test]
+fn a_renamed_entry_gets_each_message_once() {
+    let home = Home::new();
+    let file = save(&home, FILE);
+    let flags = ["--definitions", &file];
+    let bus = serve(&home, &flags);
+    done(&home, &["consumers", "update", "rundown", "--name", "order"]);
+    bus.kill();
+
+    // The file follows the bus.
+    save(&home, FILE.replace("rundown", "order"));
+    let bus = serve(&home, &flags);
+    assert!(!is_disabled(&home, "consumers", "order"));
+    // Another file renames it, and the start's file has no id.
+    let other = done(&home, &["export", "--ids"]).replace("\"order\"", "\"other\"");
+    std::fs::write(home.path("other.toml"), other).unwrap();
+    done(&home, &["apply", "other.toml"]);
+    bus.kill();
+    let bus = serve(&home, &flags);
+    assert_eq!(names(&home, "consumers"), ["order"]);
+    bus.kill();
+
+    save(&home, FILE.replace("rundown", "desk"));
+    let _bus = serve(&home, &flags);
+    assert_eq!(
+        ["order", "desk"].map(|it| is_disabled(&home, "consumers", it)),
+        [true, false]
+    );
+}
+
+#[test]
+fn the_last_admin_may_leave_the_file() {
+    let home = Home::new();
+    let chief = "[[operators]]\nname = 'chief'\nid = 'o-chief'\nsecret = 'chief-secret'\nrole = 'admin'\n";
+    let file = save(
+        &home,
+        format!("{chief}[[operators]]\nname = 'first operator'\ndisabled = true\n"),
+    );
+    serve(&home, &["--definitions", &file]).kill();
+    save(&home, "[[operators]]\nname = 'other'\nrole = 'viewer'");
+    let bus = serve(&home, &["--definitions", &file]);
+    bus.connect().log_in("o-chief", "chief-secret");
+    logged(&home, "stays enabled");
+}
+
+#[test]
+fn what_was_applied_before_the_file_arrived_or_with_fixed_secrets_is_no_edit() {
+    for partner in [
+        "name = 'partner'",
+        "name = 'partner', id = 'c-partner', secret = 'hush-hush'",
+    ] {
+        let home = Home::new();
+        let file = save(&home, FILE);
+        let flags = ["--allow-fixed-secrets", "--definitions", &file];
+        let bus = serve(&home, &flags);
+        let next = FILE.replace("\"rundown\" }", &format!("'rundown' }}, {{ {partner} }}"));
+        std::fs::write(home.path("next.toml"), &next).unwrap();
+        done(&home, &["apply", "next.toml"]);
+        save(&home, next);
+        done(&home, &["consumers", "delete", "partner", "--yes"]);
+        bus.kill();
+        let _bus = serve(&home, &flags);
+        assert_eq!(names(&home, "consumers"), ["rundown"]);
+    }
 }
