@@ -53,7 +53,7 @@ class Bundle:
             return int.from_bytes(file.read(20)[18:], "little")
 
     def write(self, folder: Path) -> None:
-        """Writes the functions, both templates, SAM's settings, the scripts and the examples."""
+        """Writes the functions, both templates, SAM's settings, the scripts and what they need."""
         zips = {name: self.zip(name, folder) for name in self.programs}
         (folder / "template.yaml").write_text(self.template(zips.__getitem__), "utf-8")
         # Terraform and CDK upload no code for a template, and CDK chooses a nested stack's name.
@@ -65,8 +65,11 @@ class Bundle:
         (folder / "samconfig.toml").write_text(settings, "utf-8")
         shutil.copy(ROOT / "deploy/requirements-sam.txt", folder)
         no_caches = shutil.ignore_patterns("__pycache__")
-        for package in ("deploy/deployment", "deploy/rehearsal"):
+        for package in ("deploy/deployment", "deploy/rehearsal", "clients/python/src"):
             shutil.copytree(ROOT / package, folder / package, ignore=no_caches)
+        # The rehearsal installs this library into a function.
+        for file in ("pyproject.toml", "README.md", "LICENSE"):
+            shutil.copy(ROOT / "clients/python" / file, folder / "clients/python")
         for script in ("up", "rehearse", "logs", "stage", "stage.yaml"):
             shutil.copy(ROOT / "deploy" / script, folder / "deploy")
         shutil.copytree(ROOT / "packaging/aws", folder / "examples")
