@@ -1,8 +1,10 @@
 """From a row to its partner, and the result back."""
 
 import contextlib
+import json
 import sqlite3
 import time
+import uuid
 
 from vendor import INSERT, until
 from wire import Wire
@@ -53,11 +55,69 @@ def test_a_bad_row_stops_no_other(vendor):
     until(lambda: vendor.counts() == {"delivered": 3, "not_enqueued": 3})
     assert vendor.partner.booked[2:] == ["first", "last"]
     assert vendor.row("with space", RESULT) == ("not_enqueued", 0, None, "table.invalid_row")
-    assert vendor.row("reused", RESULT) == ("not_enqueued", 0, None, "outbox.key_reused")
+    assert vendor.row("reused", RESULT) == ("not_enqueued", 1, None, "outbox.key_reused")
     until(lambda: relay.log().count("is no message that can be sent") == 3)
     assert relay.metric('table_rows_total{state="not_enqueued"}') == 3
     assert relay.health()["status"] == "ok" and "secret" not in relay.log()
     assert "printable ASCII" in vendor.program.run("explain", "table.invalid_row")
+
+
+def test_a_reused_key_may_have_arrived_unless_its_message_was_refused(vendor):
+    statuses = {"booked": 200, "invalid": 200, "refused": 402, "doubtful": 500, "waiting": 429}
+    vendor.partner.respond = statuses.get
+    vendor.insert(*statuses)
+    vendor.relay()
+    until(lambda: vendor.counts() == {"delivered": 2, "refused": 1, "parked": 1, "pending": 1})
+    vendor.sql("DELETE FROM storybus_outgoing")
+    vendor.insert(*statuses.keys() - {"invalid"}, payload=b"[]")
+    vendor.insert("invalid", group="with space")
+    vendor.reaches("not_enqueued", *statuses)
+    assert [key for key in statuses if vendor.row(key, "may_have_arrived") == (0,)] == ["refused"]
+
+
+def test_an_edited_row_says_that_its_former_bytes_went_out(vendor):
+    vendor.partner.respond = lambda key: 429
+    vendor.insert("edited", "rewritten", payload=b"900")
+    vendor.relay()
+    vendor.reaches("pending", "edited", "rewritten")
+    vendor.sql("UPDATE storybus_outgoing SET payload = IF(message_key = 'edited', '90', '900')")
+    vendor.partner.respond = lambda key: 200
+    until(lambda: vendor.counts() == {"delivered": 1, "not_enqueued": 1})
+    assert vendor.row("edited", RESULT) == ("not_enqueued", 1, 200, "outbox.key_reused")
+    assert "former bytes" in vendor.row("edited", "last_detail")[0]
+    assert vendor.partner.bodies["edited"][0] == b"900" and len(vendor.partner.booked) == 2
+
+
+def test_a_row_for_the_bus_without_a_group_gets_that_of_its_story(vendor):
+    story, keys = str(uuid.uuid4()), [str(uuid.uuid4()) for _ in range(3)]
+    for key, group in zip(keys, [None, story, None], strict=True):
+        envelope = json.dumps({"message_id": key, "correlation_id": story.upper()})
+        vendor.insert(key, target="bus", group=group, payload=envelope)
+    vendor.insert("payment", payload=envelope)
+    with vendor.connect() as db:
+        db.cursor().execute("SELECT 1 FROM storybus_outgoing WHERE id = 1 FOR UPDATE")
+        vendor.relay()
+        vendor.reaches("delivered", "payment")
+        assert vendor.counts() == {"new": 3, "delivered": 1}
+    vendor.reaches("pending", *keys)
+    with contextlib.closing(sqlite3.connect(vendor.folder / vendor.outbox)) as db:
+        enqueued = db.execute("SELECT key, order_group FROM sender_log ORDER BY id").fetchall()
+    assert enqueued == [("payment", None), *((key, story) for key in keys)]
+
+
+def test_a_row_does_not_wait_for_the_backlogs_of_other_targets(vendor):
+    for target in ("first", "second"):
+        vendor.insert(*(f"key-{number}" for number in range(30_000)), target=target, group="a")
+    vendor.insert("kill")
+    relay = vendor.relay()
+    vendor.reaches("delivered", "kill")
+    relay.kill()
+    with contextlib.closing(sqlite3.connect(vendor.folder / vendor.outbox)) as db:
+        enqueued = db.execute("SELECT target, key FROM sender_log ORDER BY id").fetchall()
+    assert enqueued.index(("forgetful", "kill")) < 30_000
+    for target in ("first", "second"):
+        keys = [key for of, key in enqueued if of == target]
+        assert keys == [f"key-{number}" for number in range(len(keys))]
 
 
 def test_a_locked_row_holds_up_only_its_group(vendor):
@@ -145,6 +205,21 @@ def test_only_delivered_rows_are_deleted_and_only_after_a_week(vendor):
     vendor.relay()
     until(lambda: vendor.counts() == {"delivered": 1, "refused": 1})
     assert vendor.row("recent") == ("delivered",) and not vendor.partner.booked
+
+
+def test_an_old_row_that_cannot_be_deleted_is_skipped_and_tried_again(vendor):
+    vendor.insert(*(f"old-{number}" for number in range(40)))
+    vendor.script(
+        "UPDATE storybus_outgoing SET state = 'delivered', finished_at = 1;"
+        "CREATE TABLE payments (id BIGINT, FOREIGN KEY (id) REFERENCES storybus_outgoing (id));"
+        "INSERT INTO payments VALUES (1), (9), (10)"
+    )
+    relay = vendor.relay().becomes("active")
+    until(lambda: relay.metric("table_undeletable_rows") == 3)
+    assert vendor.counts() == {"delivered": 3} and "ON DELETE SET NULL" in relay.log()
+    vendor.sql("DELETE FROM payments WHERE id = 1")
+    until(lambda: relay.metric("table_undeletable_rows") == 2)
+    assert vendor.counts() == {"delivered": 2} and relay.metric("table_failures_total") == 0
 
 
 def test_a_scheduled_job_counts_the_rows(vendor):

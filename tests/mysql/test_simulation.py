@@ -1,8 +1,9 @@
 """Kills the relay at each of its steps, with settings and faults that a seed draws.
 
-Meanwhile an application commits late and rolls back. In the end, an operator settles what is
-parked by asking the partner. Then each committed row must have arrived, in its group's order, only
-once at a partner without a memory, and no other row.
+Meanwhile an application commits late, rolls back, and enqueues large files. The server may limit a
+transaction's size, or be too slow for a statement that reads many bytes. In the end, an operator
+settles what is parked by asking the partner. Then each committed row must have arrived, in its
+group's order, only once at a partner without a memory, and no other row.
 """
 
 import contextlib
@@ -17,14 +18,15 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
+from devtools.mysql import mysql
 from devtools.servers import postgres, postgres_program
-from vendor import INSERT, block, until
+from vendor import INSERT, block, until, vendor_on
 from wire import Wire
 
 # A query of each step.
 STEPS = {
     "become the owner": "REPLACE INTO",
-    "recover": r"SHA2\(payload",
+    "recover": "UNION ALL",
     "lock new rows": "START TRANSACTION.*state = 'new'",
     "mark them": "SET state = 'taking'",
     "read their payloads": "SELECT id, content_type",
@@ -34,6 +36,11 @@ STEPS = {
 }
 FAULTS = ["lost outbox", "restored outbox", "failover"]
 STORIES = 30
+FILE = 500_000
+# The bytes that a transaction may log, and those that a statement can read in time.
+LIMITS = [(None, None), (5 * FILE, None), (None, 3 * FILE), (9 * FILE, 2 * FILE)]
+# The test's own statements may have any size.
+UNLOGGED = "SET sql_log_bin = 0;"
 OWN_COLUMNS = ["state", "taken_at", "finished_at", "may_have_arrived", "last_status", "last_rule"]
 
 
@@ -102,14 +109,28 @@ def edit(vendor, dice, ending):
                 f"{target}.{story}.{number}.{'undone' if is_undone else dice.choice('aaaaaaaaar')}"
             )
             sql.execute(f"UPDATE stories SET number = {number} WHERE id = {story}")
-            sql.execute(INSERT, (target, key, story, b"{}"))
+            sql.execute(INSERT, (target, key, story, b"x" * FILE if dice.random() < 0.02 else b"{}"))
             ending.wait(dice.choice([0, 0, 0, 0, 0.05, 0.6]))
             db.rollback() if is_undone else db.commit()
             committed += [] if is_undone else [key]
     return committed
 
 
-def interrupt(vendor, wire, dice, step, flags):
+def slow_disk(vendor, most):
+    """Whether a query reads too many payloads to be answered in time. A cut stands for the wait."""
+
+    def is_too_slow(query):
+        ids = re.findall(r"\bid IN \(([\d,]+)\)", query)
+        if not most or not ids or not re.search("payload|UPDATE|DELETE", query):
+            return False
+        select = "SELECT SUM(LENGTH(payload)) FROM storybus_outgoing"
+        [(size,)] = vendor.sql(f"{select} WHERE id IN ({','.join(ids)})")
+        return (size or 0) > most
+
+    return is_too_slow
+
+
+def interrupt(vendor, wire, dice, step, flags, is_too_slow):
     """Runs a relay until it comes to a step. Returns whether it has."""
     is_forwarded, pause = dice.random() < 0.5, dice.choice([0, 0.5])
     is_cut_first = dice.random() < 0.3
@@ -119,7 +140,7 @@ def interrupt(vendor, wire, dice, step, flags):
     def intercept(query, forward):
         nonlocal skipped, is_cut_first
         if not re.search(STEPS[step], query, re.S):
-            return False
+            return is_too_slow(query)
         if (skipped := skipped - 1) >= 0:
             return False
         if is_cut_first:
@@ -147,7 +168,7 @@ def fail_over(vendor):
     rows = vendor.sql("SELECT id FROM storybus_outgoing")
     ids = ",".join(str(row) for (row,) in [*rows, (0,)])
     vendor.script(
-        "SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED;"
+        f"{UNLOGGED} SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED;"
         "UPDATE storybus_outgoing AS it LEFT JOIN remembered AS was USING (id)"
         f" SET it.state = COALESCE(was.state, 'new'), {changes} WHERE it.id IN ({ids})"
     )
@@ -174,7 +195,19 @@ def settle(vendor, causes):
 
 
 @pytest.mark.parametrize("seed", range(int(os.environ.get("STORYBUS_SEEDS", "3"))))
-def test_each_committed_row_arrives_once_and_in_order(vendor, seed):
+def test_each_committed_row_arrives_once_and_in_order(request, tmp_path, seed):
+    most_logged, most_read = LIMITS[(seed + seed // 12 + 1) % len(LIMITS)]
+    with contextlib.ExitStack() as stack:
+        if most_logged:
+            log = ["--log-bin=log", "--server-id=1", "--binlog-format=ROW"]
+            server = stack.enter_context(mysql(*log, f"--max-binlog-cache-size={most_logged}"))
+        else:
+            server = request.getfixturevalue("server")
+        vendor = stack.enter_context(vendor_on(server, tmp_path))
+        simulate(vendor, seed, slow_disk(vendor, most_read))
+
+
+def simulate(vendor, seed, is_too_slow):
     dice, began = random.Random(seed), time.strftime("%Y-%m-%d %H:%M:%S")
     # Each third run has only kills, which must put no message in doubt that was not being sent.
     faults = dice.sample(FAULTS, dice.randint(2, 3)) if seed % 3 else []
@@ -183,6 +216,9 @@ def test_each_committed_row_arrives_once_and_in_order(vendor, seed):
     vendor.partner.respond = lambda key: 402 if key.endswith(".r") else 200
     vendor.sql("CREATE TABLE stories (id INT PRIMARY KEY, number INT)")
     vendor.sql(f"INSERT INTO stories VALUES {','.join(f'({it}, 0)' for it in range(STORIES))}")
+    files = [f"forgetful.files.{number}.a" for number in range(dice.randint(6, 12))]
+    for key in files:
+        vendor.insert(key, group="files", payload=b"x" * FILE)
     ending, happened, causes = threading.Event(), set(), set()
     with contextlib.ExitStack() as stack:
         is_sqlite = seed % 2 == 0
@@ -199,7 +235,7 @@ def test_each_committed_row_arrives_once_and_in_order(vendor, seed):
             vendor.operate("migrate")
             outbox.back_up()
             remember(vendor)
-            assert interrupt(vendor, wire, dice, step, flags), step
+            assert interrupt(vendor, wire, dice, step, flags, is_too_slow), step
             fault = dice.choice([None, *faults])
             print(f"killed at: {step}; then: {fault}")
             {
@@ -210,10 +246,12 @@ def test_each_committed_row_arrives_once_and_in_order(vendor, seed):
             }[fault]()
             happened |= {fault} - {None}
             if fault and "failover" in happened and len(happened) > 1:
-                vendor.script(block("mysql-restored.sql").replace("2026-09-11 02:25:00", began))
+                restored = block("mysql-restored.sql").replace("2026-09-11 02:25:00", began)
+                vendor.script(UNLOGGED + restored)
         ending.set()
-        committed = [key for editor in editors for key in editor.result()]
-        vendor.relay(*flags)
+        committed = files + [key for editor in editors for key in editor.result()]
+        wire.intercept = lambda query, _: is_too_slow(query)
+        vendor.relay(*flags, url=wire.url)
         until(lambda: settle(vendor, causes), 600)
         vendor.relays[-1].kill()
 
@@ -221,7 +259,7 @@ def test_each_committed_row_arrives_once_and_in_order(vendor, seed):
     assert set(booked) == set(committed)
     paid = [key for key in booked if key.startswith("forgetful")]
     assert len(paid) == len(set(paid)), {key for key in paid if paid.count(key) > 1}
-    for story in range(STORIES):
+    for story in [*range(STORIES), "files"]:
         parts = [key.split(".") for key in dict.fromkeys(booked)]
         numbers = [int(number) for _, of, number, _ in parts if of == str(story)]
         assert numbers == sorted(numbers), story

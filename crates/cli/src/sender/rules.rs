@@ -114,7 +114,8 @@ group have been sent meanwhile.",
     (
         "outbox.key_reused",
         "A file of a spool, or a row of storybus_outgoing, has the key of a message in the outbox, and other content. It was not enqueued. For the bus the key is the
-message_id. For a partner it is the control number, or follows from the template edi.key.
+message_id. For a partner it is the control number, or follows from the template edi.key. A row also gets this rule if its payload
+was edited after the relay had taken it: the outbox has sent the former bytes.
 
 Whose fault: the program's that wrote it.
 What to do: if the program has built the same message again, with a new timestamp for example, delete the file or row: the outbox has

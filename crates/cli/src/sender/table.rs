@@ -52,7 +52,7 @@ impl TableArgs {
 pub(super) fn failed(address: &str, error: &TableError) -> Failure {
     let code = match error {
         TableError::Setup(_) | TableError::Unsafe(_) => exit::UNUSABLE,
-        TableError::Unavailable(_) => exit::FAILED,
+        TableError::Unavailable(_) | TableError::Refused(_) | TableError::Unanswered(_) => exit::FAILED,
     };
     Failure::new(code, anyhow!("{address}: {error}"))
 }

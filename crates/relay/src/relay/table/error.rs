@@ -15,6 +15,12 @@ pub enum TableError {
     /// It may pass.
     #[error("{0}")]
     Unavailable(String),
+    /// The server has refused a statement for another reason, such as its size. The connection works.
+    #[error("{0}")]
+    Refused(String),
+    /// No answer has come, perhaps because the statement took too long.
+    #[error("{0}")]
+    Unanswered(String),
 }
 
 impl TableError {
@@ -62,7 +68,7 @@ impl From<sqlx::Error> for TableError {
             }
             // sqlx quotes a damaged PEM file, which may have a private key.
             let text = text.split("-----BEGIN").next().unwrap_or_default();
-            return Self::Unavailable(format!("{text}; {}", advice_for_connection(text)));
+            return Self::Unanswered(format!("{text}; {}", advice_for_connection(text)));
         };
         let with = |advice: &str| format!("{}; {advice}", said.message());
         match said.number() {
@@ -85,7 +91,11 @@ impl From<sqlx::Error> for TableError {
                 "another session has locked the table, as mysqldump does without --single-transaction",
             )),
             1290 | 1792 | 1836 => Self::read_only(),
-            _ => Self::Unavailable(said.message().to_owned()),
+            // The limits of the binary log, and of Group Replication.
+            1197 | 3100 => Self::Refused(with(
+                "the relay tries fewer rows. If this lasts, allow transactions of three times the largest payload",
+            )),
+            _ => Self::Refused(said.message().to_owned()),
         }
     }
 }

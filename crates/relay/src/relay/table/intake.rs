@@ -2,24 +2,21 @@
 
 use std::collections::BTreeMap;
 
-use futures::TryStreamExt as _;
-use sqlx::AssertSqlSafe;
 use storybus_sender::message::Message;
-use storybus_sender::outbox::{EnqueueError, Enqueued, Filter, Outbox, OutboxError};
+use storybus_sender::outbox::{ArrivalStatus, EnqueueError, Enqueued, Entry, Filter, OutboxError, State};
 use storybus_sender::ports::Clock as _;
 use storybus_sender::{Key, Target};
 
-use super::results::RowResult;
+use super::pace::Lock;
+use super::results::{RowResult, RowUpdate};
 use super::row::{COLUMNS, TableRow};
-use super::server::{BY_ID, BY_STATE, IS_READ_ONLY, TableConnection, column, in_time, list};
-use super::{BATCH, TableError, TableReader};
+use super::server::{BY_ID, BY_STATE, IS_READ_ONLY, TableConnection, column, list};
+use super::{TableError, TableReader};
 use crate::relay::KEY_REUSED;
 use crate::relay::portions::BatchPortions;
 
 /// The rule of a row that no outbox takes.
 const INVALID_ROW: &str = "table.invalid_row";
-/// A transaction of the outbox ends with the message that passes this size.
-const BYTES: usize = 8 * 1024 * 1024;
 
 /// A row to enqueue, and since when its message may have arrived.
 pub(super) struct RowToEnqueue {
@@ -27,51 +24,70 @@ pub(super) struct RowToEnqueue {
     pub(super) unsure_since: Option<i64>,
 }
 
-impl RowToEnqueue {
-    fn failed(&self, rule: &str, detail: &str, now: i64) -> (TableRow, RowResult) {
-        let result = RowResult::not_enqueued(rule, detail, self.unsure_since.is_some(), now);
-        (self.row.clone(), result)
-    }
+/// What the outbox has made of a portion of rows.
+#[derive(Default)]
+struct Outcomes<'a> {
+    /// The results of the rows that are new to it.
+    new: Vec<RowUpdate>,
+    /// The rows whose messages it had already.
+    known: Vec<TableRow>,
+    /// The rows that it does not take.
+    failed: Vec<FailedRow<'a>>,
 }
 
-/// The messages for one transaction of the outbox, and what came of all so far.
-#[derive(Default)]
-struct Batch<'a> {
-    intakes: Vec<&'a RowToEnqueue>,
-    messages: Vec<Message>,
-    bytes: usize,
-    results: Vec<(TableRow, RowResult)>,
-    /// The rows whose messages the outbox had already.
-    known: Vec<TableRow>,
+struct FailedRow<'a> {
+    intake: &'a RowToEnqueue,
+    size: usize,
+    rule: &'static str,
+    detail: String,
 }
 
 impl TableReader {
     /// Takes the next new rows. Returns whether more may wait.
     pub(super) async fn take(&mut self, server: &mut TableConnection) -> Result<bool, TableError> {
-        let rows = self.next_rows(server).await?;
+        let most = self.lookahead.rows();
+        let (rows, is_turn) = self.next_rows(server, most).await?;
+        let taken = self.take_portion(server, &rows).await?;
+        let has_more = rows.len() == most || taken < rows.len();
+        match is_turn {
+            true => self.turns.note_turn(&rows, has_more),
+            false => self.turns.note_lowest(&rows, has_more),
+        }
+        Ok(has_more || is_turn)
+    }
+
+    /// Returns how many of the first rows it has taken, or found to be held up.
+    async fn take_portion(
+        &mut self,
+        server: &mut TableConnection,
+        rows: &[TableRow],
+    ) -> Result<usize, TableError> {
         if rows.is_empty() {
-            return Ok(false);
+            return Ok(0);
         }
         // The lost messages must come first, or these would overtake them.
         if !self.outbox_has_latest().await? {
             self.recover(server).await?;
         }
-        let has_more = rows.len() == BATCH;
-        let free = server
-            .begin_locking(rows.iter().map(|row| row.id), "state = 'new'")
+        let ids = rows.iter().map(|row| row.id);
+        let sizes = self
+            .lookahead
+            .measure(server, &mut self.limit, ids, Lock::FreeIn("new"))
             .await?;
         let mut intakes = Vec::new();
-        for mut row in rows {
-            if self.locked.holds_up(&row) {
+        for (row, size) in rows.iter().zip(&sizes) {
+            if self.locked.holds_up(row) {
                 continue;
             }
-            if free.binary_search(&row.id).is_err() {
-                self.locked.add(&row, self.clock.elapsed());
+            if size.is_none() {
+                self.locked.add(row, self.clock.elapsed());
                 continue;
             }
-            "taking".clone_into(&mut row.state);
             intakes.push(RowToEnqueue {
-                row,
+                row: TableRow {
+                    state: "taking".to_owned(),
+                    ..row.clone()
+                },
                 unsure_since: None,
             });
         }
@@ -84,23 +100,38 @@ impl TableReader {
         server.query(mark).await?;
         self.report.count("taken", intakes.len());
         self.enqueue(server, &intakes).await?;
-        Ok(has_more)
+        Ok(sizes.len())
     }
 
-    /// The new rows with the lowest ids. A transaction may commit long after its insert, so this has no cursor.
-    async fn next_rows(&mut self, server: &mut TableConnection) -> Result<Vec<TableRow>, TableError> {
+    /// The new rows with the lowest ids, and whether they are only those of the targets whose turn it is. A transaction
+    /// may commit long after its insert, so this has no cursor.
+    async fn next_rows(
+        &mut self,
+        server: &mut TableConnection,
+        most: usize,
+    ) -> Result<(Vec<TableRow>, bool), TableError> {
         self.locked.refresh(server, self.clock.elapsed()).await?;
         self.report.locked(self.locked.summary());
-        let limit = if self.locked.is_full() { 0 } else { BATCH };
-        let others = self.locked.other_rows();
+        let limit = if self.locked.is_full() { 0 } else { most };
+        let (others, began) = (self.locked.other_rows(), self.clock.elapsed());
+        let turn = self.turns.condition(began);
         let select = format!(
-            "SELECT {COLUMNS} FROM {BY_STATE} WHERE state = 'new' AND {others} ORDER BY id LIMIT {limit}"
+            "SELECT {COLUMNS} FROM {BY_STATE} WHERE state = 'new' AND {others} AND {} ORDER BY id LIMIT {limit}",
+            turn.as_deref().unwrap_or("TRUE")
         );
-        let answer = server.query(format!("SELECT {IS_READ_ONLY}; {select}")).await?;
-        match answer.split_first() {
-            Some((is_read_only, rows)) if column::<i64>(is_read_only, 0)? == 0 => {
-                rows.iter().map(TableRow::read).collect()
+        let answer = server.query(format!("SELECT {IS_READ_ONLY}; {select}")).await;
+        if turn.is_some() {
+            self.turns.rest(began, self.clock.elapsed());
+            // The server has ended a search that took too long. The lowest ids still go on.
+            if let Err(TableError::Refused(_)) = answer {
+                return Ok((Vec::new(), true));
             }
+        }
+        match answer?.split_first() {
+            Some((is_read_only, rows)) if column::<i64>(is_read_only, 0)? == 0 => Ok((
+                rows.iter().map(TableRow::read).collect::<Result<_, _>>()?,
+                turn.is_some(),
+            )),
             _ => Err(TableError::read_only()),
         }
     }
@@ -124,7 +155,7 @@ impl TableReader {
         Ok(())
     }
 
-    /// Enqueues these rows in the order of their ids, and writes what came of that.
+    /// Enqueues a measured portion of rows in the order of their ids, and writes what came of that.
     pub(super) async fn enqueue(
         &mut self,
         server: &mut TableConnection,
@@ -137,32 +168,105 @@ impl TableReader {
         let by_id = BTreeMap::from_iter(intakes.iter().map(|it| (it.row.id, it)));
         let ids = list(by_id.keys());
         let select = format!("SELECT id, content_type, payload FROM {BY_ID} WHERE id IN ({ids}) ORDER BY id");
-        let (mut batch, now) = (Batch::default(), storybus_edi::now(&self.clock).0);
-        let mut payloads = sqlx::raw_sql(AssertSqlSafe(select)).fetch(&mut server.0);
-        while let Some(found) = in_time(payloads.try_next()).await? {
+        let (mut outcomes, mut valid, mut messages) = (Outcomes::default(), Vec::new(), Vec::new());
+        for found in server.query(select).await? {
             let Some(&intake) = by_id.get(&column(&found, 0)?) else {
                 continue;
             };
-            match intake.row.message(column(&found, 1)?, column(&found, 2)?) {
-                Ok(message) => batch.add(intake, message),
-                Err(invalid) => batch
-                    .results
-                    .push(intake.failed(INVALID_ROW, &invalid.to_string(), now)),
-            }
-            drop(found);
-            if batch.bytes >= BYTES {
-                batch.commit(&self.context.outbox, &mut self.latest, now).await?;
+            let payload: Vec<u8> = column(&found, 2)?;
+            let size = payload.len();
+            match intake.row.message(column(&found, 1)?, payload) {
+                Ok(message) => {
+                    valid.push(intake);
+                    messages.push(message);
+                }
+                Err(invalid) => outcomes.failed.push(FailedRow {
+                    intake,
+                    size,
+                    rule: INVALID_ROW,
+                    detail: invalid.to_string(),
+                }),
             }
         }
-        drop(payloads);
-        batch.commit(&self.context.outbox, &mut self.latest, now).await?;
-        for (row, entry) in self.look_up(batch.known).await? {
-            // If it was purged just now, a sweep finds its row.
-            batch
-                .results
-                .extend(entry.map(|entry| (row, RowResult::of(&entry))));
+        self.commit(&valid, messages, &mut outcomes).await?;
+        let mut updates = outcomes.new;
+        // If a message was purged just now, a sweep finds its row.
+        let known = self.look_up(outcomes.known).await?.into_iter();
+        updates.extend(known.filter_map(|(row, entry)| Some(RowUpdate::of(row, &entry?))));
+        updates.extend(self.results_of_failed(outcomes.failed).await?);
+        self.write(server, &updates).await
+    }
+
+    /// Enqueues the message of each of these rows.
+    async fn commit<'a>(
+        &mut self,
+        intakes: &[&'a RowToEnqueue],
+        messages: Vec<Message>,
+        outcomes: &mut Outcomes<'a>,
+    ) -> Result<(), TableError> {
+        let doubts = Vec::from_iter(intakes.iter().map(|it| it.unsure_since));
+        let mut portions = BatchPortions::of(messages.len());
+        while let Some(portion) = portions.current() {
+            let outbox = &self.context.outbox;
+            match outbox
+                .enqueue_in_doubt(&messages[portion.clone()], &doubts[portion.clone()])
+                .await
+            {
+                Ok(enqueued) => {
+                    for (at, enqueued) in portion.zip(enqueued) {
+                        let (row, message) = (intakes[at].row.clone(), &messages[at]);
+                        if let Enqueued::New { .. } = enqueued {
+                            self.latest = Some((message.target.clone(), message.key.clone()));
+                            outcomes
+                                .new
+                                .push(RowUpdate::new(row, RowResult::pending(), message.body.len()));
+                        } else {
+                            outcomes.known.push(row);
+                        }
+                    }
+                    portions.committed();
+                }
+                Err((0, error @ EnqueueError::KeyReused { .. })) => {
+                    outcomes.failed.push(FailedRow {
+                        intake: intakes[portion.start],
+                        size: messages[portion.start].body.len(),
+                        rule: KEY_REUSED,
+                        detail: error.to_string(),
+                    });
+                    portions.skip_first();
+                }
+                Err((place, EnqueueError::KeyReused { .. })) => portions.cut_before(place),
+                Err((_, EnqueueError::Outbox(error))) => return Err(error.into()),
+                Err((_, error)) => return Err(TableError::Unavailable(format!("the outbox: {error}"))),
+            }
         }
-        self.write(server, &batch.results).await
+        Ok(())
+    }
+
+    /// A program sends a correction unless `may_have_arrived` is set. So that also covers an earlier message of the row's key.
+    async fn results_of_failed(&self, failed: Vec<FailedRow<'_>>) -> Result<Vec<RowUpdate>, OutboxError> {
+        let rows = Vec::from_iter(failed.iter().map(|it| it.intake.row.clone()));
+        let found = self.look_up(rows).await?.into_iter();
+        let earlier = BTreeMap::from_iter(found.map(|(row, entry)| (row.id, entry)));
+        let now = storybus_edi::now(&self.clock).0;
+        let update = |FailedRow {
+                          intake,
+                          size,
+                          rule,
+                          detail,
+                      }: FailedRow<'_>| {
+            let has_nothing = match earlier.get(&intake.row.id) {
+                Some(Some(entry)) => has_ended_unprocessed(entry),
+                // The message of a reused key was purged just now.
+                Some(None) => rule != KEY_REUSED,
+                // It cannot be read.
+                None => false,
+            };
+            let result =
+                RowResult::not_enqueued(rule, &detail, intake.unsure_since.is_some() || !has_nothing, now);
+            RowUpdate::new(intake.row.clone(), result, size)
+        };
+        Ok(failed.into_iter().map(update).collect())
     }
 
     /// Reserves the document numbers of interchanges in doubt, so that a rebuilt copy in a later row is stopped.
@@ -177,54 +281,11 @@ impl TableReader {
     }
 }
 
-impl<'a> Batch<'a> {
-    fn add(&mut self, intake: &'a RowToEnqueue, message: Message) {
-        self.bytes += message.body.len();
-        self.intakes.push(intake);
-        self.messages.push(message);
-    }
-
-    /// Enqueues its messages. `latest` gets the last one that is new to the outbox.
-    async fn commit(
-        &mut self,
-        outbox: &Outbox,
-        latest: &mut Option<(Target, Key)>,
-        now: i64,
-    ) -> Result<(), TableError> {
-        let (intakes, messages) = (
-            std::mem::take(&mut self.intakes),
-            std::mem::take(&mut self.messages),
-        );
-        self.bytes = 0;
-        let doubts = Vec::from_iter(intakes.iter().map(|it| it.unsure_since));
-        let mut portions = BatchPortions::of(messages.len());
-        while let Some(portion) = portions.current() {
-            match outbox
-                .enqueue_in_doubt(&messages[portion.clone()], &doubts[portion.clone()])
-                .await
-            {
-                Ok(enqueued) => {
-                    for (at, enqueued) in portion.zip(enqueued) {
-                        let row = intakes[at].row.clone();
-                        if let Enqueued::New { .. } = enqueued {
-                            *latest = Some((messages[at].target.clone(), messages[at].key.clone()));
-                            self.results.push((row, RowResult::pending()));
-                        } else {
-                            self.known.push(row);
-                        }
-                    }
-                    portions.committed();
-                }
-                Err((0, error @ EnqueueError::KeyReused { .. })) => {
-                    self.results
-                        .push(intakes[portion.start].failed(KEY_REUSED, &error.to_string(), now));
-                    portions.skip_first();
-                }
-                Err((place, EnqueueError::KeyReused { .. })) => portions.cut_before(place),
-                Err((_, EnqueueError::Outbox(error))) => return Err(error.into()),
-                Err((_, error)) => return Err(TableError::Unavailable(format!("the outbox: {error}"))),
-            }
-        }
-        Ok(())
-    }
+/// Whether the target has certainly not processed a message. An unfinished one may still go out.
+fn has_ended_unprocessed(entry: &Entry) -> bool {
+    entry.state == State::Refused
+        && matches!(
+            entry.arrival(),
+            ArrivalStatus::NotArrived | ArrivalStatus::Rejected
+        )
 }

@@ -43,21 +43,28 @@ impl LockedRows {
         self.new_rows().count() >= MOST
     }
 
-    /// Whether an earlier row of its group is locked.
+    /// Whether an earlier row of its group is locked. A row for the bus without a group may be of any story.
     pub(super) fn holds_up(&self, row: &TableRow) -> bool {
-        let is_same_group = |it: &TableRow| it.group == row.group && it.target == row.target;
-        row.group.is_some() && self.new_rows().any(is_same_group)
+        let may_be_same_group = |it: &TableRow| match (&it.group, &row.group) {
+            (Some(locked), Some(own)) => locked == own,
+            _ => row.is_for_bus(),
+        };
+        self.new_rows()
+            .any(|it| it.target == row.target && may_be_same_group(it))
     }
 
-    /// An SQL condition that leaves out these rows and their groups, which could otherwise fill each batch.
+    /// An SQL condition that leaves out these rows and those that they hold up, which could otherwise fill each batch.
     pub(super) fn other_rows(&self) -> String {
-        let conditions = self.new_rows().map(|row| match &row.group {
-            Some(group) => format!(
-                " AND NOT (target = {} AND order_group <=> {})",
-                HexLiteral(&row.target),
-                HexLiteral(group)
-            ),
-            None => format!(" AND id <> {}", row.id),
+        let conditions = self.new_rows().map(|row| {
+            let target = HexLiteral(&row.target);
+            match (row.group.as_deref().map(HexLiteral), row.is_for_bus()) {
+                (Some(group), true) => {
+                    format!(" AND NOT (target = {target} AND COALESCE(order_group = {group}, TRUE))")
+                }
+                (Some(group), false) => format!(" AND NOT (target = {target} AND order_group <=> {group})"),
+                (None, true) => format!(" AND target <> {target}"),
+                (None, false) => format!(" AND id <> {}", row.id),
+            }
         });
         format!("TRUE{}", String::from_iter(conditions))
     }

@@ -8,7 +8,7 @@
 //! taking                perhaps in the outbox; it is enqueued, and the outbox recognises a repetition
 //! pending, parked       in the outbox; if that lacks it, it may have been sent, and is enqueued in doubt
 //! delivered, refused    as in the outbox
-//! not_enqueued          no valid message, or its key has other bytes
+//! not_enqueued          no valid message, or the outbox has its key with other bytes
 //! ```
 //!
 //! After any error, the relay connects again and compares every unfinished row with the outbox, before it takes a new one.
@@ -16,18 +16,22 @@
 //! - `address`, `server`, `row`, `error`: the connection, and what comes back.
 //! - `owner`: which outbox has the table. `locked`: rows that wait for another transaction.
 //! - `intake`: from the table into the outbox. `results`: back. `sweep`: whatever those two have missed.
+//! - `turns`: whose rows come next. `pace`: how many at a time. `deletion`: the old ones.
 //! - `report`: log, health and metrics.
 
 mod address;
+mod deletion;
 mod error;
 mod intake;
 mod locked;
 mod owner;
+mod pace;
 mod report;
 mod results;
 mod row;
 mod server;
 mod sweep;
+mod turns;
 
 use std::time::Duration;
 
@@ -39,17 +43,20 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 
 pub use self::address::TableAddress;
+use self::deletion::DeletionProgress;
 pub use self::error::TableError;
 use self::locked::LockedRows;
+use self::pace::{ByteLimit, Lookahead};
 pub(super) use self::report::TableReport;
 use self::report::TableState;
 use self::server::{BY_STATE, TableConnection};
 use self::sweep::{SweepKind, SweepProgress};
+use self::turns::Turns;
 
 /// The SQL that creates the table.
 pub const SCHEMA: &str = include_str!("schema.sql");
 
-/// How many rows a statement names. MariaDB turns a list of 1,000 into a subquery, which may scan the table.
+/// The most rows that a statement names. MariaDB turns a list of 1,000 into a subquery, which may scan the table.
 const BATCH: usize = 500;
 /// How often an idle relay asks for new rows.
 const POLL: Duration = Duration::from_millis(250);
@@ -121,6 +128,10 @@ impl TableTask {
             is_ending: is_ending.subscribe(),
             locked: LockedRows::default(),
             sweep: SweepProgress::default(),
+            deletion: DeletionProgress::default(),
+            turns: Turns::default(),
+            limit: ByteLimit::default(),
+            lookahead: Lookahead::default(),
             latest: None,
             has_new_doubts: false,
         };
@@ -177,6 +188,11 @@ struct TableReader {
     is_ending: watch::Receiver<bool>,
     locked: LockedRows,
     sweep: SweepProgress,
+    deletion: DeletionProgress,
+    turns: Turns,
+    limit: ByteLimit,
+    /// For the rows that are enqueued.
+    lookahead: Lookahead,
     /// The last message that has gone into the outbox.
     latest: Option<(Target, Key)>,
     /// Whether messages were enqueued in doubt whose document numbers may not be reserved.
@@ -221,8 +237,12 @@ impl TableReader {
         self.locked = LockedRows::default();
         let mut server = TableConnection::connect(&self.options.address).await?;
         if self.acquire(&mut server).await? {
-            self.recover(&mut server).await?;
-            self.work(&mut server).await?;
+            let worked = self.work(&mut server).await;
+            if let Err(TableError::Refused(_) | TableError::Unanswered(_)) = worked {
+                self.limit.halve();
+                (self.lookahead, self.deletion.lookahead) = Default::default();
+            }
+            worked?;
         }
         let mut unsent = UnsentRows::default();
         if self.must_count() {
@@ -236,6 +256,7 @@ impl TableReader {
 
     /// Runs until the relay has stopped sending.
     async fn work(&mut self, server: &mut TableConnection) -> Result<(), TableError> {
+        self.recover(server).await?;
         while !self.is_ending() {
             let has_results = self.write_ended(server).await?;
             let has_rows = !self.context.stop.is_requested() && self.take(server).await?;

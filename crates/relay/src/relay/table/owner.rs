@@ -8,9 +8,12 @@ use std::time::Duration;
 use storybus_sender::outbox::{OutboxIdentity, State};
 use storybus_sender::ports::Clock as _;
 
+use super::pace::Lock;
 use super::report::TableState;
-use super::server::{HexLiteral, IS_READ_ONLY, SESSION_TIMEOUT, TableConnection, column};
-use super::{TableError, TableReader};
+use super::server::{
+    BY_ID, BY_STATE, HexLiteral, IS_READ_ONLY, SESSION_TIMEOUT, TableConnection, column, list,
+};
+use super::{BATCH, TableError, TableReader};
 
 const LOOK: Duration = Duration::from_secs(1);
 /// The server frees the lock of a relay whose machine has gone.
@@ -88,16 +91,34 @@ impl TableReader {
             }
             tracing::warn!("another outbox has had this table: its unfinished rows may have arrived");
         }
-        // A row in `taking` may have reached the former outbox, and may have been sent from there.
+        self.put_taking_in_doubt(server).await?;
         let (id, generation) = (
             HexLiteral(own.id.as_bytes()),
             HexLiteral(own.generation.as_bytes()),
         );
         let change = format!(
-            "START TRANSACTION; UPDATE storybus_outgoing SET state = 'pending' WHERE state = 'taking';
-            REPLACE INTO storybus_outgoing_owner (id, outbox, generation) VALUES (1, {id}, {generation}); COMMIT"
+            "REPLACE INTO storybus_outgoing_owner (id, outbox, generation) VALUES (1, {id}, {generation})"
         );
         server.query(change).await.map(drop)
+    }
+
+    /// A row in `taking` may have reached the former outbox, and may have been sent from there.
+    async fn put_taking_in_doubt(&mut self, server: &mut TableConnection) -> Result<(), TableError> {
+        let select = format!("SELECT id FROM {BY_STATE} WHERE state = 'taking' ORDER BY id LIMIT {BATCH}");
+        loop {
+            let ids = server.numbers(select.clone()).await?;
+            if ids.is_empty() {
+                return Ok(());
+            }
+            let sizes = self
+                .lookahead
+                .measure(server, &mut self.limit, ids.iter().copied(), Lock::None)
+                .await?;
+            let ids = list(&ids[..sizes.len()]);
+            let update =
+                format!("UPDATE {BY_ID} SET state = 'pending' WHERE id IN ({ids}) AND state = 'taking'");
+            server.query(update).await?;
+        }
     }
 }
 

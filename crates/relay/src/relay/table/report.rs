@@ -56,6 +56,7 @@ pub(in crate::relay) struct TableReport {
     condition: Arc<Mutex<Option<Condition>>>,
     rows: Family<[(&'static str, &'static str); 1], Counter>,
     locked_rows: Gauge,
+    undeletable_rows: Gauge,
     failures: Counter,
 }
 
@@ -65,6 +66,8 @@ impl TableReport {
         registry.register("table_rows", help, self.rows.clone());
         let help = "Rows of the table in MySQL that wait for another transaction";
         registry.register("table_locked_rows", help, self.locked_rows.clone());
+        let help = "Old rows of the table in MySQL that the server does not delete";
+        registry.register("table_undeletable_rows", help, self.undeletable_rows.clone());
         let help = "Times that the relay has failed to use the table in MySQL";
         registry.register("table_failures", help, self.failures.clone());
     }
@@ -127,6 +130,10 @@ impl TableReport {
         if let Some(condition) = self.condition().as_mut() {
             condition.locked = oldest;
         }
+    }
+
+    pub(super) fn undeletable(&self, rows: u32) {
+        self.undeletable_rows.set(rows.into());
     }
 
     /// So many rows have got this state.

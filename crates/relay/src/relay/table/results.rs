@@ -7,8 +7,9 @@ use storybus_sender::ports::Clock as _;
 use storybus_sender::{Key, Target};
 
 use super::row::{COLUMNS, TableRow, text};
-use super::server::{BY_ID, HexLiteral, TableConnection, list};
+use super::server::{BY_ID, HexLiteral, TableConnection, column, list};
 use super::{BATCH, TableError, TableReader};
+use crate::relay::KEY_REUSED;
 
 const NOT_ENQUEUED: &str = "not_enqueued";
 /// So that a batch of results fits into one packet, and each into its column.
@@ -33,7 +34,7 @@ impl RowResult {
         }
     }
 
-    pub(super) fn of(entry: &Entry) -> Self {
+    fn of(entry: &Entry) -> Self {
         if entry.state == State::Pending {
             return Self::pending();
         }
@@ -59,8 +60,19 @@ impl RowResult {
         }
     }
 
-    pub(super) fn is_in(&self, row: &TableRow) -> bool {
-        self.state == row.state && self.finished_at == row.finished_at
+    /// What a row gets in place of this result if its payload is not that of the outbox's message.
+    fn for_other_payload(&self) -> Self {
+        let (state, is_delivered) = (self.state, self.state == State::Delivered.as_str());
+        let detail = format!(
+            "the row's present payload was not sent. The outbox had former bytes under this key, and those are {state}"
+        );
+        Self {
+            state: NOT_ENQUEUED,
+            may_have_arrived: Some(is_delivered || self.may_have_arrived == Some(true)),
+            rule: Some(KEY_REUSED.to_owned()),
+            detail: Some(detail),
+            ..self.clone()
+        }
     }
 
     fn assignments(&self) -> String {
@@ -79,6 +91,43 @@ impl RowResult {
             text(&self.rule),
             text(&self.detail)
         )
+    }
+}
+
+/// A result for a row.
+#[derive(Debug)]
+pub(super) struct RowUpdate {
+    row: TableRow,
+    result: RowResult,
+    /// Of its payload.
+    size: u64,
+    /// The SHA-256 of the bytes that a final result is about. The application may have edited the row since it was taken.
+    payload_hash: Option<String>,
+}
+
+impl RowUpdate {
+    pub(super) fn new(row: TableRow, result: RowResult, size: usize) -> Self {
+        Self {
+            row,
+            result,
+            size: size as u64,
+            payload_hash: None,
+        }
+    }
+
+    /// The state of the row's message in the outbox.
+    pub(super) fn of(row: TableRow, entry: &Entry) -> Self {
+        let is_final = matches!(entry.state, State::Delivered | State::Refused);
+        Self {
+            row,
+            result: RowResult::of(entry),
+            size: entry.size,
+            payload_hash: entry.payload_hash.clone().filter(|_| is_final),
+        }
+    }
+
+    pub(super) fn is_change(&self) -> bool {
+        self.result.state != self.row.state || self.result.finished_at != self.row.finished_at
     }
 }
 
@@ -112,7 +161,7 @@ impl TableReader {
             .map(TableRow::read)
             .collect::<Result<_, _>>()?;
         let found = self.look_up(rows).await?.into_iter();
-        let results = Vec::from_iter(found.filter_map(|(row, entry)| Some((row, RowResult::of(&entry?)))));
+        let results = Vec::from_iter(found.filter_map(|(row, entry)| Some(RowUpdate::of(row, &entry?))));
         self.write(server, &results).await?;
         Ok(ended.len() == BATCH)
     }
@@ -159,21 +208,51 @@ impl TableReader {
     pub(super) async fn write(
         &mut self,
         server: &mut TableConnection,
-        results: &[(TableRow, RowResult)],
+        mut updates: &[RowUpdate],
     ) -> Result<(), TableError> {
-        if results.is_empty() {
-            return Ok(());
+        while !updates.is_empty() {
+            let (portion, later) = updates.split_at(self.limit.portion(updates.iter().map(|it| it.size)));
+            self.write_portion(server, portion).await?;
+            updates = later;
         }
-        let ids = results.iter().map(|(row, _)| row.id);
-        let free = server
-            .begin_locking(ids, "state IN ('taking', 'pending', 'parked')")
-            .await?;
-        let mut rows: BTreeMap<&RowResult, Vec<&TableRow>> = BTreeMap::new();
-        for (row, result) in results {
-            match free.binary_search(&row.id) {
-                Ok(_) => rows.entry(result).or_default().push(row),
-                Err(_) => self.locked.add(row, self.clock.elapsed()),
-            }
+        Ok(())
+    }
+
+    async fn write_portion(
+        &mut self,
+        server: &mut TableConnection,
+        updates: &[RowUpdate],
+    ) -> Result<(), TableError> {
+        let hash = match updates.iter().any(|it| it.payload_hash.is_some()) {
+            true => "SHA2(payload, 256)",
+            false => "NULL",
+        };
+        let lock = format!(
+            "START TRANSACTION; SELECT id, {hash} FROM {BY_ID}
+            WHERE id IN ({}) AND state IN ('taking', 'pending', 'parked') FOR UPDATE SKIP LOCKED",
+            list(updates.iter().map(|it| it.row.id))
+        );
+        let mut free = BTreeMap::<i64, Option<String>>::new();
+        for row in server.query(lock).await? {
+            free.insert(column(&row, 0)?, column(&row, 1)?);
+        }
+        let mut rows: BTreeMap<RowResult, Vec<&TableRow>> = BTreeMap::new();
+        for RowUpdate {
+            row,
+            result,
+            payload_hash,
+            ..
+        } in updates
+        {
+            let Some(present_hash) = free.get(&row.id) else {
+                self.locked.add(row, self.clock.elapsed());
+                continue;
+            };
+            let result = match payload_hash.is_none() || payload_hash == present_hash {
+                true => result.clone(),
+                false => result.for_other_payload(),
+            };
+            rows.entry(result).or_default().push(row);
         }
         let updates = rows.iter().map(|(result, rows)| {
             let ids = list(rows.iter().map(|row| row.id));

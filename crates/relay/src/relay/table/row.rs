@@ -1,10 +1,12 @@
 //! A row of the table, without its payload.
 
 use sqlx::mysql::MySqlRow;
+use storybus_sender::envelope::{MAX_BUS_MESSAGE, for_bus};
 use storybus_sender::message::{Group, Invalid, Key, Message, Target};
 
 use super::TableError;
 use super::server::column;
+use crate::relay::BUS;
 
 /// The columns that [`TableRow::read`] expects.
 pub(super) const COLUMNS: &str = "id, target, message_key, order_group, state, taken_at, finished_at";
@@ -18,8 +20,6 @@ pub(super) struct TableRow {
     pub(super) state: String,
     pub(super) taken_at: Option<i64>,
     pub(super) finished_at: Option<i64>,
-    /// The SHA-256 of the payload in hexadecimal digits, if the query has it after the other columns.
-    pub(super) payload_hash: Option<String>,
 }
 
 impl TableRow {
@@ -32,7 +32,6 @@ impl TableRow {
             state: column(row, 4)?,
             taken_at: column(row, 5)?,
             finished_at: column(row, 6)?,
-            payload_hash: column(row, 7).ok(),
         })
     }
 
@@ -41,12 +40,25 @@ impl TableRow {
         Ok((Target::new(text(&self.target))?, Key::new(text(&self.key))?))
     }
 
+    /// Without a group of its own, such a row is in that of its envelope's `correlation_id`.
+    pub(super) fn is_for_bus(&self) -> bool {
+        self.target == BUS.as_bytes()
+    }
+
     pub(super) fn message(&self, content_type: Option<&[u8]>, body: Vec<u8>) -> Result<Message, Invalid> {
         let (target, key) = self.name()?;
+        let group = match &self.group {
+            Some(group) => Some(Group::new(text(group))?),
+            // The bus refuses whatever is no envelope, so that needs no order.
+            None if self.is_for_bus() && body.len() <= MAX_BUS_MESSAGE => {
+                for_bus(target.clone(), body.clone()).ok().and_then(|it| it.group)
+            }
+            None => None,
+        };
         let message = Message {
             target,
             key,
-            group: self.group.as_deref().map(text).map(Group::new).transpose()?,
+            group,
             body,
             content_type: content_type.map(text),
         };

@@ -14,6 +14,8 @@ use super::{TableAddress, TableError};
 pub(super) const SESSION_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long the server has for an answer.
 const ANSWER_TIME: Duration = Duration::from_secs(20);
+/// The server itself ends a statement after so long. One that the relay has given up would keep the session's locks.
+const STATEMENT_TIME: Duration = Duration::from_secs(18);
 /// The table, for a statement that names ids. A scan would wait for rows that the application is inserting.
 pub(super) const BY_ID: &str = "storybus_outgoing FORCE INDEX (PRIMARY)";
 /// The table, for a query by state in the order of the ids.
@@ -23,17 +25,21 @@ pub(super) const IS_READ_ONLY: &str =
     "CONCAT(@@read_only) NOT IN ('0', 'OFF') OR CONCAT(@@innodb_read_only) NOT IN ('0', 'OFF')";
 
 /// Drop it after an error: that rolls back, and frees its locks.
-pub(super) struct TableConnection(pub(super) MySqlConnection);
+pub(super) struct TableConnection(MySqlConnection);
 
 impl TableConnection {
     pub(super) async fn connect(address: &TableAddress) -> Result<Self, TableError> {
         let options = address.current_options().map_err(TableError::Unavailable)?;
         let mut server = Self(in_time(MySqlConnection::connect_with(&options)).await?);
-        // READ COMMITTED locks no gaps between rows, so no INSERT waits for the relay.
+        // READ COMMITTED locks no gaps between rows, so no INSERT waits for the relay. Only MariaDB runs the first
+        // comment, and only MySQL the second.
         let settings = format!(
             "SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED;
-            SET SESSION autocommit = 1, completion_type = 0, wait_timeout = {}, innodb_lock_wait_timeout = 1, lock_wait_timeout = 1",
-            SESSION_TIMEOUT.as_secs()
+            SET SESSION autocommit = 1, completion_type = 0, wait_timeout = {}, innodb_lock_wait_timeout = 1, lock_wait_timeout = 1
+            /*M! , max_statement_time = {} */ /*!80000 , max_execution_time = {} */",
+            SESSION_TIMEOUT.as_secs(),
+            STATEMENT_TIME.as_secs(),
+            STATEMENT_TIME.as_millis()
         );
         server.query(settings).await?;
         Ok(server)
@@ -54,33 +60,17 @@ impl TableConnection {
         Ok(self.numbers(format!("SELECT COALESCE({condition}, 0)")).await? == [1])
     }
 
-    /// Begins a transaction, and locks those of these rows that meet a condition and that nobody else has locked.
-    /// Returns their ids, in ascending order.
-    pub(super) async fn begin_locking(
-        &mut self,
-        ids: impl IntoIterator<Item = i64>,
-        condition: &str,
-    ) -> Result<Vec<i64>, TableError> {
-        let ids = list(ids);
-        let lock = format!(
-            "SELECT id FROM {BY_ID} WHERE id IN ({ids}) AND {condition} ORDER BY id FOR UPDATE SKIP LOCKED"
-        );
-        self.numbers(format!("START TRANSACTION; {lock}")).await
-    }
-
     /// Ends the session in good order. The server logs a warning for any other end.
     pub(super) async fn close(self) {
         drop(in_time(self.0.close()).await);
     }
 }
 
-pub(super) async fn in_time<T>(
-    answer: impl Future<Output = Result<T, sqlx::Error>>,
-) -> Result<T, TableError> {
+async fn in_time<T>(answer: impl Future<Output = Result<T, sqlx::Error>>) -> Result<T, TableError> {
     tokio::select! {
         biased;
         answer = answer => Ok(answer?),
-        () = SystemClock.sleep(ANSWER_TIME) => Err(TableError::Unavailable(format!(
+        () = SystemClock.sleep(ANSWER_TIME) => Err(TableError::Unanswered(format!(
             "the server has not answered within {} s; check it and the network", ANSWER_TIME.as_secs()
         ))),
     }

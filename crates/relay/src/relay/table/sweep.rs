@@ -1,15 +1,15 @@
 //! Compares all unfinished rows with the outbox: for what a killed relay has left, another relay has sent, an operator
-//! has changed, or the outbox has lost. It also deletes the delivered rows after a week.
+//! has changed, or the outbox has lost.
 
 use std::time::Duration;
 
-use storybus_sender::outbox::{Entry, MEMORY};
 use storybus_sender::ports::Clock as _;
 
 use super::intake::RowToEnqueue;
-use super::results::RowResult;
+use super::pace::Lock;
+use super::results::RowUpdate;
 use super::row::{COLUMNS, TableRow};
-use super::server::{BY_STATE, TableConnection, column, list};
+use super::server::{BY_STATE, TableConnection};
 use super::{BATCH, TableError, TableReader};
 use crate::relay::{REST_AFTER_SWEEP, RESTS_PER_SWEEP};
 
@@ -24,8 +24,7 @@ pub(super) struct SweepProgress {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum SweepKind {
-    /// Before any new row is taken. A row in `taking` may not have reached the outbox, and the outbox may have other
-    /// bytes under a row's key.
+    /// Before any new row is taken. A row in `taking` may not have reached the outbox.
     Recovery,
     /// Each row has been in the outbox.
     Routine,
@@ -81,14 +80,9 @@ impl TableReader {
         after_id: i64,
         kind: SweepKind,
     ) -> Result<Option<i64>, TableError> {
-        let hash = if kind == SweepKind::Recovery {
-            ", SHA2(payload, 256)"
-        } else {
-            ""
-        };
         let of_state = |state| {
             format!(
-                "(SELECT {COLUMNS}{hash} FROM {BY_STATE} WHERE state = '{state}' AND id > {after_id} ORDER BY id LIMIT {BATCH})"
+                "(SELECT {COLUMNS} FROM {BY_STATE} WHERE state = '{state}' AND id > {after_id} ORDER BY id LIMIT {BATCH})"
             )
         };
         let select = ["taking", "pending", "parked"].map(of_state).join(" UNION ALL ");
@@ -99,9 +93,10 @@ impl TableReader {
         let last_id = rows.get(BATCH - 1).map(|row| row.id);
         let (mut results, mut intakes) = (Vec::new(), Vec::new());
         for (row, entry) in self.look_up(rows).await? {
-            if let Some(entry) = entry.filter(|entry| is_message_of(entry, &row)) {
-                let result = RowResult::of(&entry);
-                results.extend((!result.is_in(&row)).then_some((row, result)));
+            // Of a row in `taking`, only an enqueue can tell that the outbox has its bytes.
+            if let Some(entry) = entry.filter(|_| row.state != "taking") {
+                let update = RowUpdate::of(row, &entry);
+                results.extend(update.is_change().then_some(update));
             } else {
                 let was_enqueued = kind == SweepKind::Routine || row.state != "taking";
                 // A row that an operator has set to `pending` may have arrived at any time.
@@ -109,38 +104,18 @@ impl TableReader {
                 intakes.push(RowToEnqueue { row, unsure_since });
             }
         }
-        self.enqueue(server, &intakes).await?;
+        let mut rest = intakes.as_slice();
+        while !rest.is_empty() {
+            let ids = rest.iter().map(|it| it.row.id);
+            let sizes = self
+                .lookahead
+                .measure(server, &mut self.limit, ids, Lock::None)
+                .await?;
+            let (portion, later) = rest.split_at(sizes.len());
+            self.enqueue(server, portion).await?;
+            rest = later;
+        }
         self.write(server, &results).await?;
         Ok(last_id)
     }
-
-    /// Deletes a batch of delivered rows that are a week old. Returns whether there were any.
-    async fn delete_old(&mut self, server: &mut TableConnection) -> Result<bool, TableError> {
-        let before = storybus_edi::now(&self.clock).0 - i64::try_from(MEMORY.as_millis()).unwrap_or(i64::MAX);
-        // Only the oldest ids are read. A condition on the age would read every delivered row when none is old.
-        let select = format!(
-            "SELECT id, finished_at FROM {BY_STATE} WHERE state = 'delivered' ORDER BY id LIMIT {BATCH}"
-        );
-        let mut old = Vec::new();
-        for row in server.query(select).await? {
-            if column::<Option<i64>>(&row, 1)?.is_none_or(|at| at < before) {
-                old.push(column(&row, 0)?);
-            }
-        }
-        if old.is_empty() {
-            return Ok(false);
-        }
-        let free = server.begin_locking(old, "state = 'delivered'").await?;
-        let ids = list(&free);
-        let delete = format!(
-            "DELETE storybus_outgoing FROM storybus_outgoing FORCE INDEX (PRIMARY) WHERE id IN ({ids}); COMMIT"
-        );
-        server.query(delete).await?;
-        Ok(!free.is_empty())
-    }
-}
-
-/// False if only an enqueue can tell that the outbox has this row's bytes.
-fn is_message_of(entry: &Entry, row: &TableRow) -> bool {
-    row.state != "taking" && (row.payload_hash.is_none() || row.payload_hash == entry.payload_hash)
 }
