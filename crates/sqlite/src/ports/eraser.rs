@@ -76,13 +76,13 @@ impl Eraser for SqliteEraser {
                     .history
                     .call(move |view| snapshots::kill(view, &story))
                     .await?;
-                let erased = writer.call(move |tx| erase_rows(tx, &scope, kill)).await?;
+                let (erased, has_more) = writer.call(move |tx| erase_rows(tx, &scope, kill)).await?;
                 (
                     erased,
-                    Some(if erased < ROWS {
-                        rows::position(0)
-                    } else {
+                    Some(if has_more {
                         Position(MORE_ROWS.to_owned())
+                    } else {
+                        rows::position(0)
                     }),
                 )
             }
@@ -99,9 +99,9 @@ impl Eraser for SqliteEraser {
     }
 }
 
-/// Erases the snapshot with its copies, and some of the messages that are in no block; how many of those.
-/// `kill` is the place of the snapshot, if that is a kill.
-fn erase_rows(tx: &mut Tx<'_>, scope: &ErasureScope, kill: Option<i64>) -> Result<usize, Failure> {
+/// Erases the snapshot with its copies, and some of the messages that are in no block; how many of those, and
+/// whether more may be left. `kill` is the place of the snapshot, if that is a kill.
+fn erase_rows(tx: &mut Tx<'_>, scope: &ErasureScope, kill: Option<i64>) -> Result<(usize, bool), Failure> {
     let workspace = tx.known_number(&scope.story.workspace)?.unwrap_or_default();
     let story = scope.story.digest;
     let read = |row: &rusqlite::Row<'_>| Ok((row.get(0)?, MessageId::from_bytes(row.get(1)?)));
@@ -109,15 +109,29 @@ fn erase_rows(tx: &mut Tx<'_>, scope: &ErasureScope, kill: Option<i64>) -> Resul
     tx.execute(sql, (workspace, story, kill))?;
     let sql = "DELETE FROM snapshot_copy WHERE workspace = ?1 AND story = ?2 AND producer != ?3 RETURNING seq, message_id";
     let copies = tx.all(sql, (workspace, story, PRODUCER), read)?;
-    let messages = tx.all(
-        "DELETE FROM message WHERE seq IN (SELECT seq FROM message NOT INDEXED WHERE workspace = ?1 AND producer != ?5
-             AND (story = ?2 OR story IS NULL AND lower(correlation_id) IN (SELECT value FROM json_each(?3))) LIMIT ?4)
-         RETURNING seq, message_id",
+    let found: Vec<(i64, i64)> = tx.all(
+        "SELECT seq, length(body) FROM message NOT INDEXED WHERE workspace = ?1 AND producer != ?5
+             AND (story = ?2 OR story IS NULL AND lower(correlation_id) IN (SELECT value FROM json_each(?3))) LIMIT ?4",
         (workspace, story, serde_json::to_string(&scope.correlations)?, rows::limit(ROWS), PRODUCER),
-        read,
+        |row| row.try_into(),
     )?;
+    let (mut messages, mut bytes) = (Vec::new(), 0);
+    for (seq, size) in found {
+        messages.extend(tx.all(
+            "DELETE FROM message WHERE seq = ?1 RETURNING seq, message_id",
+            [seq],
+            read,
+        )?);
+        bytes += size;
+        if bytes >= archive::retention::STEP_BYTES {
+            break;
+        }
+    }
     forget(tx, scope, workspace, &[&copies[..], &messages].concat())?;
-    Ok(messages.len())
+    Ok((
+        messages.len(),
+        messages.len() == ROWS || bytes >= archive::retention::STEP_BYTES,
+    ))
 }
 
 /// Removes what refers to erased messages.

@@ -257,15 +257,20 @@ impl Expiry {
     fn copies(&mut self, tx: &Tx<'_>, budget: usize) -> Result<bool, Failure> {
         let found = tx.all(
             "SELECT seq, EXISTS (SELECT 1 FROM snapshot WHERE workspace = copy.workspace AND story = copy.story
-                                 AND message = copy.seq)
+                                 AND message = copy.seq), length(body)
              FROM snapshot_copy AS copy WHERE seq > ?1 ORDER BY seq LIMIT ?2",
             (self.copy, rows::limit(budget)),
-            |row| Ok((row.get::<_, i64>(0)?, row.get::<_, bool>(1)?)),
+            |row| Ok((row.get::<_, i64>(0)?, row.get::<_, bool>(1)?, row.get::<_, i64>(2)?)),
         )?;
-        let mut removed = 0;
-        for (seq, is_last) in &found {
+        let (mut removed, mut bytes) = (0, 0);
+        for (seq, is_last, size) in &found {
             if !is_last && !archive::is_referred_to(tx, *seq)? {
                 removed += tx.execute("DELETE FROM snapshot_copy WHERE seq = ?1", [seq])?;
+                bytes += size;
+            }
+            if bytes >= archive::retention::STEP_BYTES {
+                self.copy = *seq;
+                return Ok(true);
             }
         }
         self.copy = found

@@ -26,7 +26,7 @@ mod index;
 pub(crate) mod limits;
 mod lookup;
 mod read;
-mod retention;
+pub(crate) mod retention;
 pub(crate) mod rewind;
 pub(crate) mod salvage;
 pub(crate) mod setting;

@@ -20,7 +20,7 @@ const MESSAGES: usize = 100;
 /// Blocks looked at in one step.
 const BLOCKS: usize = 256;
 /// Bytes of bodies that one step deletes. Their pages are overwritten, so this takes room in the write-ahead log.
-const STEP_BYTES: i64 = 1 << 20;
+pub(crate) const STEP_BYTES: i64 = 1 << 20;
 
 /// How much the archive keeps.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -81,6 +81,33 @@ async fn erase(place: &Place, workspace: &WorkspaceId) {
 }
 
 #[test]
+fn one_transaction_erases_few_large_messages() {
+    run(async {
+        let place = Place::new();
+        let world = place.world();
+        let queue = world.queue().await;
+        for n in 0..12 {
+            let body = serde_json::json!({"payload": {"story_id": "s", "headline": "x".repeat(230_000)}});
+            let letter = Letter::new(n, n).snapshot("s", n).saying(body.to_string());
+            world.send(&queue.workspace, &letter).await;
+        }
+        let story = StoryKey {
+            workspace: queue.workspace.clone(),
+            digest: story_digest("s"),
+        };
+        let correlations = Vec::new();
+        let first = place
+            .store
+            .eraser()
+            .erase(&ErasureScope { story, correlations }, None)
+            .await;
+        assert_eq!(first.unwrap().messages, 5);
+        erase(&place, &queue.workspace).await;
+        assert_eq!(world.counts(&queue).await.visible, 0);
+    });
+}
+
+#[test]
 fn no_file_has_the_bytes_of_an_erased_story() {
     run(async {
         let place = Place::new();
