@@ -109,7 +109,8 @@ def edit(vendor, dice, ending):
                 f"{target}.{story}.{number}.{'undone' if is_undone else dice.choice('aaaaaaaaar')}"
             )
             sql.execute(f"UPDATE stories SET number = {number} WHERE id = {story}")
-            sql.execute(INSERT, (target, key, story, b"x" * FILE if dice.random() < 0.02 else b"{}"))
+            payload = b"x" * FILE if dice.random() < 0.02 else b"{}"
+            sql.execute(INSERT, (target, key, story, payload))
             ending.wait(dice.choice([0, 0, 0, 0, 0.05, 0.6]))
             db.rollback() if is_undone else db.commit()
             committed += [] if is_undone else [key]
