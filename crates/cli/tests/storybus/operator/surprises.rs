@@ -74,7 +74,7 @@ fn a_pasted_or_quoted_setting_is_named_in_plain_words() {
 }
 
 #[test]
-fn apply_asks_for_a_restart_only_after_a_change() {
+fn apply_warns_only_if_the_bus_cannot_note_its_work() {
     let (home, _bus) = with_bus(&["--demo"]);
     std::fs::write(home.path("bus.toml"), "[[workspaces]]\nname = \"News\"\n").unwrap();
     let asks = |flags: &[&str]| {
@@ -82,10 +82,9 @@ fn apply_asks_for_a_restart_only_after_a_change() {
             .2
             .contains("restart")
     };
-    assert_eq!(
-        [asks(&["--dry-run"]), asks(&["--json"]), asks(&[])],
-        [false, true, false]
-    );
+    assert!(!asks(&[]));
+    std::fs::write(home.path("data/definitions-applied.json"), "damaged").unwrap();
+    assert_eq!([asks(&["--dry-run"]), asks(&[])], [false, true]);
 }
 
 #[test]
