@@ -332,7 +332,7 @@ Resources:
   # --- Queues ---
   # A queue waits at least as long as its function may run before it gives a message out again.
 
-  # From every topic to the archive. Nothing may be missing there, so it is tried for four days before it is set aside.
+  # From every topic to the archive. Nothing may be missing there, so it is tried for three days before it is set aside.
   ArchiveQueue:
     Type: AWS::SQS::Queue
     Properties:
@@ -343,8 +343,9 @@ Resources:
       MessageRetentionPeriod: 1209600
       SqsManagedSseEnabled: !If [HasKey, false, true]
       KmsMasterKeyId: !If [HasKey, !Ref KmsKeyArn, !Ref AWS::NoValue]
-      # Below five minutes, one failed invocation stops the archive's watermark until the queue is empty (archive/watermark.rs).
-      VisibilityTimeout: 360
+      # A batch that comes again must send its copies within the five minutes in which SQS recognises them. With less than
+      # this, one failed invocation stops the archive's watermark until the queue is empty (archive/watermark.rs).
+      VisibilityTimeout: 270
       RedrivePolicy: {deadLetterTargetArn: !GetAtt ArchiveFailed.Arn, maxReceiveCount: 1000}
 
   ArchiveFailed:
@@ -862,6 +863,8 @@ Resources:
                 Resource:
                   - !Sub "arn:${AWS::Partition}:sqs:${AWS::Region}:${AWS::AccountId}:${AWS::StackName}-c*.fifo"
                   - !GetAtt ReplayQueue.Arn
+                  # Blank takedowns are archived without a topic.
+                  - !GetAtt ArchiveQueue.Arn
               - {Effect: Allow, Action: ["sqs:ReceiveMessage", "sqs:DeleteMessage", "sqs:GetQueueAttributes"], Resource: !GetAtt ReplayQueue.Arn}
 
   ReplayFunction:
@@ -910,7 +913,7 @@ Resources:
                 Resource: !Sub "arn:${AWS::Partition}:dynamodb:${AWS::Region}:${AWS::AccountId}:table/${AWS::StackName}-bus"
               # A redrive ends with the newest snapshots. Like a replay, it first waits until the archive surely has them.
               - Effect: Allow
-                Action: [dynamodb:GetItem, dynamodb:BatchGetItem, dynamodb:PutItem]
+                Action: [dynamodb:GetItem, dynamodb:BatchGetItem, dynamodb:Query, dynamodb:PutItem]
                 Resource: !Sub "arn:${AWS::Partition}:dynamodb:${AWS::Region}:${AWS::AccountId}:table/${AWS::StackName}-archive"
               - Effect: Allow
                 Action: [dynamodb:Query]
@@ -918,6 +921,7 @@ Resources:
                   - !Sub "arn:${AWS::Partition}:dynamodb:${AWS::Region}:${AWS::AccountId}:table/${AWS::StackName}-bus/index/by_list"
                   - !Sub "arn:${AWS::Partition}:dynamodb:${AWS::Region}:${AWS::AccountId}:table/${AWS::StackName}-archive/index/by_message"
                   - !Sub "arn:${AWS::Partition}:dynamodb:${AWS::Region}:${AWS::AccountId}:table/${AWS::StackName}-archive/index/by_story"
+                  - !Sub "arn:${AWS::Partition}:dynamodb:${AWS::Region}:${AWS::AccountId}:table/${AWS::StackName}-archive/index/by_correlation"
               - {Effect: Allow, Action: ["sqs:GetQueueAttributes"], Resource: !GetAtt ArchiveQueue.Arn}
               - {Effect: Allow, Action: ["cloudwatch:GetMetricStatistics"], Resource: "*"}
               - Effect: Allow
@@ -925,6 +929,8 @@ Resources:
                 Resource:
                   - !Sub "arn:${AWS::Partition}:sqs:${AWS::Region}:${AWS::AccountId}:${AWS::StackName}-c*.fifo"
                   - !GetAtt RedriveQueue.Arn
+                  # Blank takedowns are archived without a topic.
+                  - !GetAtt ArchiveQueue.Arn
               - {Effect: Allow, Action: ["sqs:ReceiveMessage", "sqs:DeleteMessage", "sqs:GetQueueAttributes"], Resource: !GetAtt RedriveQueue.Arn}
 
   RedriveFunction:
@@ -1021,7 +1027,7 @@ Resources:
             Statement:
               - {Effect: Allow, Action: ["logs:CreateLogStream", "logs:PutLogEvents"], Resource: !GetAtt DeadLettersLogs.Arn}
               - Effect: Allow
-                Action: [dynamodb:GetItem, dynamodb:Query, dynamodb:PutItem]
+                Action: [dynamodb:GetItem, dynamodb:BatchGetItem, dynamodb:Query, dynamodb:PutItem]
                 Resource: !Sub "arn:${AWS::Partition}:dynamodb:${AWS::Region}:${AWS::AccountId}:table/${AWS::StackName}-bus"
               - {Effect: Allow, Action: ["sqs:ReceiveMessage", "sqs:DeleteMessage", "sqs:GetQueueAttributes"], Resource: !GetAtt DeadLetters.Arn}
 
@@ -1145,6 +1151,7 @@ Resources:
                   - !Sub "arn:${AWS::Partition}:dynamodb:${AWS::Region}:${AWS::AccountId}:table/${AWS::StackName}-bus/index/by_list"
                   - !Sub "arn:${AWS::Partition}:dynamodb:${AWS::Region}:${AWS::AccountId}:table/${AWS::StackName}-archive/index/by_message"
                   - !Sub "arn:${AWS::Partition}:dynamodb:${AWS::Region}:${AWS::AccountId}:table/${AWS::StackName}-archive/index/by_story"
+                  - !Sub "arn:${AWS::Partition}:dynamodb:${AWS::Region}:${AWS::AccountId}:table/${AWS::StackName}-archive/index/by_correlation"
               - Effect: Allow
                 Action: [dynamodb:GetItem, dynamodb:BatchGetItem, dynamodb:Query, dynamodb:PutItem, dynamodb:DeleteItem]
                 Resource: !Sub "arn:${AWS::Partition}:dynamodb:${AWS::Region}:${AWS::AccountId}:table/${AWS::StackName}-bus"
@@ -2431,6 +2438,23 @@ Resources:
       AlarmDescription: The bus has refused at least three messages of a producer, and has accepted none in the ten minutes since the first. `storybus status` and the log of `setup` name the producer and the rule.
       Namespace: StoryBus
       MetricName: ProducersRefused
+      Dimensions: [{Name: Deployment, Value: !Ref "AWS::StackName"}, {Name: Function, Value: setup}]
+      Statistic: Sum
+      Period: 300
+      EvaluationPeriods: 2
+      DatapointsToAlarm: 1
+      Threshold: 0
+      ComparisonOperator: GreaterThanThreshold
+      TreatMissingData: notBreaching
+      AlarmActions: !If [Notifies, [!If [HasAlarmTopic, !Ref AlarmTopicArn, !Ref AlarmTopic]], !Ref AWS::NoValue]
+
+  TakedownsMissing:
+    Type: AWS::CloudWatch::Alarm
+    Properties:
+      AlarmName: !Sub ${AWS::StackName}-takedown-missing
+      AlarmDescription: A consumer may still show a story that was killed or spiked. `storybus status` names both, and the next step. See docs/troubleshooting.md#a-takedown-is-missing.
+      Namespace: StoryBus
+      MetricName: TakedownsMissing
       Dimensions: [{Name: Deployment, Value: !Ref "AWS::StackName"}, {Name: Function, Value: setup}]
       Statistic: Sum
       Period: 300

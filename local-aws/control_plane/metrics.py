@@ -14,7 +14,7 @@ from .patching import Function, Json, service, wrap
 EXTRACTED = (
     *("Probes", "TopicsDropping", "Deliveries", "ProducersRefused"),
     *("ConsumersStalled", "ConsumersWithDeadLetters", "ConsumersWithNewDeadLetters"),
-    *("RefusedKills", "NewRefusedKills", "Held"),
+    *("TakedownsMissing", "RefusedKills", "NewRefusedKills", "Held"),
 )
 
 

@@ -15,6 +15,7 @@
   recursion   without `RecursiveLoop: Allow`, Lambda stops such a replay
   push        an endpoint that is away gets every message once and in order when it is back
   catch-up    a push consumer gets the instances of its `push_concurrency`, if the account has them
+  takedowns   a kill that a consumer cannot get comes blank, and a lost one moves the alarm
   health      refusals, slow consumers, dead letters and failing pushes reach `status` and alarms;
               the commands that alarms name bring a missed kill to its consumer; needs jq
   reader      disabling a consumer denies its role, even if that role's own policy allows a receive
@@ -67,6 +68,7 @@ from . import (
     retention,
     stage_stack,
     stages,
+    takedowns,
     teardown,
     upgrade,
 )
@@ -75,6 +77,7 @@ from .stack import Stack, local
 
 DRILLS = ["first-day", "deployment", "rehearsal", "denied", "restore", "restores", "held"]
 DRILLS += ["plain"]
+DRILLS += ["takedowns"]
 DRILLS += ["replay", "recursion", "push", "catch-up", "health", "reader", "stages", "stage-stack"]
 DRILLS += ["late-retry", "retention", "teardown"]
 ON_REQUEST = ["upgrade", "terraform", "cdk"]
@@ -135,6 +138,7 @@ def main() -> None:
         "recursion": replay.stopped,
         "push": push.long if options.long else push.short,
         "catch-up": catch_up.run,
+        "takedowns": lambda stack: takedowns.run(stack, options.long),
         "health": lambda stack: health.run(stack, options.long),
         "reader": reader.run,
         "stages": stages.run,

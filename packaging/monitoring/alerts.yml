@@ -104,6 +104,16 @@ groups:
           summary: "Stories in {{ $labels.workspace }} are still live after a kill of {{ $labels.name }} was refused ({{ $value }}); storybus status names them"
           runbook: docs/troubleshooting.md#a-kill-was-refused
 
+      - alert: StorybusTakedownMissing
+        expr: |
+          (storybus_takedowns_missing > 0) * on (job, instance, consumer) group_left (name, workspace) storybus_consumer_info
+          or on (job, instance, consumer) storybus_takedowns_missing > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.name }} in {{ $labels.workspace }} may still show stories that were killed or spiked ({{ $value }}); storybus status names them"
+          runbook: docs/troubleshooting.md#a-takedown-is-missing
+
       - alert: StorybusCertificateExpiring
         expr: storybus_certificate_expiring == 1 or storybus_certificate_renewal_failed == 1
         for: 5m

@@ -93,6 +93,18 @@ tests:
       - expr: count_over_time(ALERTS{alertstate="firing"}[1h])
         eval_time: 1h
         exp_samples: []
+  # A missing takedown fires even for a paused consumer. One that a redrive brings at once does not.
+  - interval: 1m
+    input_series:
+      - {series: 'storybus_takedowns_missing{consumer="c1"}', values: 0 1 1 1}
+      - {series: 'storybus_takedowns_missing{consumer="c2"}', values: 0 1 0 0}
+      - {series: 'storybus_consumer_paused{consumer="c1"}', values: 1+0x3}
+      - {series: 'storybus_consumer_info{consumer="c1",name="site",workspace="news"}', values: 1+0x3}
+    promql_expr_test:
+      - expr: count by (consumer, name) (ALERTS{alertname="StorybusTakedownMissing",alertstate="firing"})
+        eval_time: 2m
+        exp_samples:
+          - {labels: '{consumer="c1",name="site"}', value: 1}
   # One refused kill is enough, also of a producer without names. One that is sent again at once is not.
   - interval: 1m
     input_series:

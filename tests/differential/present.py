@@ -90,6 +90,9 @@ def dismissal(w):
             for name in ["no-such-story", *[story] * w.rng.randint(1, 2)]:
                 d.ask("a dismissal", "POST", f"{d.admin}/stories/{name}/dismiss-refusals")
             d.ask("no longer marked", "GET", marked)
+        # A round reports a takedown after seconds on one machine, and after minutes on AWS.
+        for members in {"story_ids": []}, {"story_ids": ["no-such-story"]}:
+            d.ask("a dismissal of takedowns", "POST", f"/admin{d.queue}/dismiss-takedowns", members)
         d.drain()
 
 

@@ -299,6 +299,21 @@ class Runbooks(unittest.TestCase):
                 room.restart_after(0)
                 self.assert_ended_without_harm(alert)
 
+    def test_a_takedown_is_missing(self):
+        room = self.room
+        for advice in ("4. Unless", "**If the consumer"), ("**If the consumer",):
+            story = f"story {len(advice)}"
+            room.publish(story, 1)
+            room.consume()
+            room.publish(story, 2, "KILLED")
+            room.follow(["storybus queue purge CONSUMER --yes"])
+            room.run_for(1)
+            alert = self.fires("StorybusTakedownMissing")
+            room.follow(alert.commands(*advice), STORY_ID=story)
+            room.consume()
+            room.run_for(1)
+            wait_for("the end of the alert", lambda it=alert: not it.count(self.metrics()))
+
     def test_a_kill_was_meant(self):
         self.room.publish(STORY, 7, "ARCHIVED")
         self.room.publish(STORY, 2, "KILLED", status=409)

@@ -9,7 +9,7 @@ use storybus_core::ops::rights::Principal;
 use storybus_json::Document;
 use storybus_protocol::admin::{
     ConsumerMembers, HandoverMembers, OperatorMembers, ProducerMembers, RedriveMembers, ReplayMembers,
-    TenantMembers,
+    TakedownDismissalMembers, TenantMembers,
 };
 use storybus_protocol::endpoint::{Method, NoMembers};
 use storybus_protocol::{Violation, rule};
@@ -27,6 +27,7 @@ pub(crate) trait RequestBody: DeserializeOwned + Default + Send {
 }
 
 impl RequestBody for HandoverMembers {}
+impl RequestBody for TakedownDismissalMembers {}
 
 /// An endpoint without a request ignores the body.
 impl RequestBody for () {

@@ -4,7 +4,7 @@ use storybus_core::domain::refusal::Refusal;
 use storybus_core::ops::admin::Page;
 use storybus_core::ops::rights::{BusHandle, QueueHandle, WorkspaceHandle};
 use storybus_inspect::Inspector;
-use storybus_protocol::admin::{PurgePreview, Purged, Queue};
+use storybus_protocol::admin::{PurgePreview, Purged, Queue, TakedownsDismissed};
 use storybus_protocol::endpoint;
 use storybus_protocol::health::{BusHealth, FindingList, Health, ProducerHealth};
 use storybus_protocol::rights::{ControlQueue, ViewAccount, ViewQueue, ViewWorkspace};
@@ -17,6 +17,7 @@ pub(crate) fn routes() -> Vec<Handled> {
         typed(counts),
         typed(purge_preview),
         typed(purge),
+        typed(dismiss_takedowns),
         typed(of_consumer),
         checked(check_cursor, of_consumers),
         typed(of_producers),
@@ -39,6 +40,13 @@ async fn purge_preview(
 async fn purge(queue: QueueHandle<ControlQueue>, _: Input<endpoint::QueuePurge>) -> Result<Purged, Refusal> {
     let purged = queue.purge().await?;
     Ok(Purged { purged })
+}
+
+async fn dismiss_takedowns(
+    queue: QueueHandle<ControlQueue>,
+    input: Input<endpoint::TakedownsDismiss>,
+) -> Result<TakedownsDismissed, Refusal> {
+    queue.takedowns_dismiss(&input.body).await
 }
 
 async fn of_consumer(

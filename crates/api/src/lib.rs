@@ -67,6 +67,7 @@ use http::{Method, Request, Response};
 use http_body_util::{BodyExt as _, Collected};
 use route::{Handled, Route};
 use storybus_core::Bus;
+use storybus_core::domain::message::MAX_REFUSED_BODY;
 use storybus_protocol::endpoint::Function;
 use tower::ServiceExt as _;
 
@@ -80,12 +81,13 @@ pub const MAX_BODY: usize = storybus_core::domain::message::MAX_BODY;
 /// The most bytes of a body that a host reads for this path.
 #[must_use]
 pub fn max_body(path: &str) -> usize {
-    let segments: Vec<&str> = match path.strip_suffix("/messages:batch") {
-        Some(before) => before.splitn(5, '/').collect(),
-        None => Vec::new(),
+    let (before, most) = match path.rsplit_once('/') {
+        Some((before, "messages:batch")) => (before, storybus_protocol::batch::MAX_BYTES),
+        Some((before, "messages")) => (before.strip_suffix("/iam").unwrap_or(before), MAX_REFUSED_BODY),
+        _ => return MAX_BODY,
     };
-    match segments[..] {
-        ["", "v1", "jwt"] | ["", "v1", "tenants", _] => storybus_protocol::batch::MAX_BYTES,
+    match Vec::from_iter(before.splitn(5, '/'))[..] {
+        ["", "v1", "jwt"] | ["", "v1", "tenants", _] => most,
         _ => MAX_BODY,
     }
 }

@@ -313,6 +313,32 @@ pub const STORY_PUBLISHERS: Grants = &[
     (On::ArchiveByStory, &["dynamodb:Query"]),
 ];
 
+/// Reading the open takedowns, and changing them.
+pub const TAKEDOWNS: Grants = &[(
+    On::BusTable,
+    &[
+        "dynamodb:Query",
+        "dynamodb:BatchGetItem",
+        "dynamodb:PutItem",
+        "dynamodb:DeleteItem",
+    ],
+)];
+/// Opening a takedown again when it becomes a dead letter.
+pub const TAKEDOWNS_REOPEN: Grants = &[(
+    On::BusTable,
+    &["dynamodb:GetItem", "dynamodb:BatchGetItem", "dynamodb:PutItem"],
+)];
+/// Sending blank takedowns to the archive.
+pub const BLANKS_ARCHIVE: Grants = &[(On::ArchiveQueue, &["sqs:SendMessage"])];
+/// Finding out whether a takedown is a dead letter, or was purged.
+pub const TAKEDOWN_TRACE: Grants = &[
+    (
+        On::BusTable,
+        &["dynamodb:GetItem", "dynamodb:BatchGetItem", "dynamodb:Query"],
+    ),
+    (On::BusList, &["dynamodb:Query"]),
+];
+
 /// Listing and reading stories.
 pub const STORIES: Grants = &[
     (On::BusTable, &["dynamodb:GetItem", "dynamodb:BatchGetItem"]),

@@ -18,6 +18,7 @@
 
 use std::borrow::Cow;
 
+use storybus_core::domain::blank_takedown::is_blank_takedown;
 use storybus_core::domain::kill_notice::is_kill_notice;
 use storybus_core::domain::message::{Attributes, MAX_WITH_ATTRIBUTES};
 use storybus_core::domain::trace_context::TRACESTATE;
@@ -112,9 +113,10 @@ fn unescape(value: &str) -> Option<String> {
 /// Replaces the attribute values that were escaped or cut with the originals from the message's
 /// envelope.
 pub(crate) fn restore(mut attributes: Attributes, body: &str) -> Attributes {
-    // The kill notice of an erased story has the bus as `system_id` in its envelope, but the
-    // story's source in its attribute, so that filters match. So decode that attribute instead.
-    let source = is_kill_notice(&attributes).then(|| unescape(&attributes.system_id));
+    // The bus's own snapshots have the bus as `system_id` in their envelopes, but the story's source
+    // in their attributes. So decode that attribute instead.
+    let is_own = is_kill_notice(&attributes) || is_blank_takedown(&attributes);
+    let source = is_own.then(|| unescape(&attributes.system_id));
     for (value, path) in [
         (&mut attributes.message_type, &["message_type"][..]),
         (&mut attributes.topic, &["topic"]),

@@ -118,6 +118,7 @@ fn notice(v: &Visit) -> Option<String> {
         "resumed" => "Resumed.".to_owned(),
         "reset" => format!("Reset. {RESET_NOTE}"),
         "dismissed" => "The refusals are dismissed. The story has not changed.".to_owned(),
+        "takedowns-dismissed" => format!("Dismissed {}.", count("takedown")),
         "purged" => format!("Purged {}.", count("message")),
         "retrying" => "The message is sent again within seconds, on AWS within a minute.".to_owned(),
         "giving-up" => {

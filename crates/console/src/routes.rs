@@ -76,6 +76,7 @@ static TABLE: &[Route] = table! {
         "resume" => consumer::resume, ControlQueue;
         "enable" => consumer::enable, ManageWorkspace;
         "purge" => consumer::purge, ControlQueue;
+        "dismiss-takedowns" => consumer::dismiss_takedowns, ControlQueue;
         "dead-letters" => dead_letters::list, ViewQueue;
         "dead-letters-download" => dead_letters::download, ReadQueue;
         "dead-letters-delete" => dead_letters::delete, ControlQueue;

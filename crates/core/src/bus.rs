@@ -11,6 +11,7 @@ use crate::domain::connection::Rate;
 use crate::domain::networks::Networks;
 use crate::domain::record::Token;
 use crate::domain::time::Millis;
+use crate::ops::jobs::MetStories;
 use crate::ops::token_cache::TokenCache;
 use crate::ports::{
     BusEvent, BusObserver, Clock, Endpoints, EngineStores, Random, Rates, SecretHasher, SigningKeys,
@@ -149,6 +150,7 @@ pub struct Bus {
     pub(crate) tokens: Arc<TokenCache>,
     /// When this process last recorded each kind of call of each consumer.
     pub(crate) recorded_calls: Arc<Mutex<HashMap<String, Millis>>>,
+    pub(crate) met_stories: Arc<MetStories>,
     /// Where test requests go. Most functions on AWS post nothing, and are smaller without it.
     pub(crate) test_endpoints: Option<Arc<dyn Endpoints>>,
     observer: Option<Arc<dyn BusObserver>>,
@@ -164,6 +166,7 @@ impl Bus {
             settings,
             tokens: Arc::default(),
             recorded_calls: Arc::default(),
+            met_stories: Arc::default(),
             test_endpoints: None,
             observer: None,
             host_health: Arc::new(BusHealth::default),

@@ -36,6 +36,8 @@ const NEW_DEAD_LETTER: Duration = Duration::from_secs(600);
 /// How long a refused kill (a refused message that should have withdrawn a story) counts as new for
 /// its alarm. That is one sweep more than for a dead letter, because its log line may arrive late.
 const NEW_REFUSED_KILL: Duration = Duration::from_secs(900);
+/// After this time, the round of takedowns begins no further page.
+const TAKEDOWN_ROUND: Duration = Duration::from_secs(30);
 /// The work for a custom resource stops this long before the Lambda timeout, which leaves time to
 /// respond to CloudFormation.
 const MARGIN: Duration = Duration::from_secs(30);
@@ -142,6 +144,7 @@ impl Setup {
 
     async fn sweep(&self) -> Result<(), StoreError> {
         let watched = self.watch_topics().await;
+        let followed = self.follow_takedowns().await;
         self.sample().await;
         // Create the signing key if there is none, and copy missing public keys from the secret to
         // the table. A table that was restored by hand may lack them.
@@ -179,7 +182,28 @@ impl Setup {
         archive.record_retention().await?;
         let purged = sweeper.purge_deleted_workspaces().await;
         sweeper.follow_stack().await?;
-        self.report_orphans().await.and(keys).and(watched).and(purged)
+        self.report_orphans()
+            .await
+            .and(keys)
+            .and(watched)
+            .and(purged)
+            .and(followed)
+    }
+
+    /// Takes the round of takedowns, and writes a log line and a metric for each consumer that lacks some.
+    async fn follow_takedowns(&self) -> Result<(), StoreError> {
+        let followed = self.bus.follow_takedowns(TAKEDOWN_ROUND).await;
+        for ((workspace, consumer), count) in self.bus.count_missing_takedowns().await? {
+            tracing::error!(
+                %workspace,
+                %consumer,
+                count,
+                "a consumer may still show stories that were taken down; `storybus status` names them"
+            );
+            self.meter
+                .count("TakedownsMissing", usize::try_from(count).unwrap_or(usize::MAX));
+        }
+        followed
     }
 
     /// Samples queues and traffic, and writes a log line and a metric for each problem that needs

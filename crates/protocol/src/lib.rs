@@ -26,9 +26,11 @@ pub mod rule;
 #[cfg(feature = "schema")]
 mod schema;
 pub mod skills;
+mod story_type;
 pub mod time;
 pub mod type_pattern;
 mod violation;
 pub mod words;
 
+pub use story_type::StoryType;
 pub use violation::{Source, Violation};

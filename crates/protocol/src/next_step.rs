@@ -56,6 +56,12 @@ pub enum NextStep {
     ListDeadLetters,
     /// Replay the lost messages.
     Replay,
+    /// Replay the latest snapshots of the stories whose takedowns are missing.
+    ReplayTakedowns,
+    /// Get the consumer to work through its queue, in which takedowns wait.
+    AwaitTakedowns,
+    /// Dismiss the missing takedowns, after the stories were taken down by hand.
+    DismissTakedowns,
     /// Let the consumer empty its queue, or purge it.
     EmptyQueue,
     /// Look at the producer's last messages.
@@ -130,6 +136,13 @@ impl NextStep {
             Self::Replay => {
                 "Dead letters are kept for 14 days. Replay the messages while the archive has them, and then the \
                  latest snapshots."
+            }
+            Self::ReplayTakedowns => {
+                "Fix the consumer if it has failed, then replay the latest snapshots of these stories."
+            }
+            Self::AwaitTakedowns => "The takedowns are in its queue. Get the consumer to work through that.",
+            Self::DismissTakedowns => {
+                "If it cannot take them, have its vendor take the stories down by hand, and then dismiss them here."
             }
             Self::EmptyQueue => "Start its client, or purge its queue and its dead letters.",
             Self::RenewCertificate => "Renew it. The bus loads the new files without a restart.",

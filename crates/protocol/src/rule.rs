@@ -105,11 +105,11 @@ rules! {
     /// Tolerated: more than a year ahead of the bus's clock.
     UPDATED_AT_FUTURE = "updated_at.future": Sequence, [Tolerated], Caller, No;
     /// 409: an admin has erased the story.
-    STORY_ERASED = "story.erased": Policy, [Refusal(409)], Operator, No;
+    STORY_ERASED = "story.erased": Policy, [Refusal(409), Tolerated], Operator, No;
     /// 409: a member of the last snapshot is absent.
-    SNAPSHOT_MEMBERS_MISSING = "snapshot.members_missing": Sequence, [Refusal(409)], Caller, No;
+    SNAPSHOT_MEMBERS_MISSING = "snapshot.members_missing": Sequence, [Refusal(409), Tolerated], Caller, No;
     /// 409: an asset of the last snapshot is absent.
-    SNAPSHOT_ASSETS_DROPPED = "snapshot.assets_dropped": Sequence, [Refusal(409)], Caller, No;
+    SNAPSHOT_ASSETS_DROPPED = "snapshot.assets_dropped": Sequence, [Refusal(409), Tolerated], Caller, No;
     /// 409: an asset has another type than in the last snapshot.
     ASSET_TYPE_CHANGED = "asset.type_changed": Sequence, [Refusal(409)], Caller, No;
     /// 409: back from KILLED, SPIKED or ARCHIVED.

@@ -31,3 +31,4 @@ mod refusals;
 mod sqs;
 mod sso;
 mod store_metrics;
+mod takedowns;

@@ -1,5 +1,6 @@
 //! The metrics that each scrape reads from the store: queues, consumers, producers and disk space.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
@@ -15,6 +16,7 @@ use storybus_core::ops::admin::QueueStatus;
 use storybus_host::listener::Certificate;
 use storybus_inspect::health::{RefusedKill, refused_kills, traffic};
 use storybus_protocol::health::{BusHealth, ProducerHealth};
+use storybus_protocol::id::{ConnectionId, WorkspaceId};
 use storybus_protocol::push::{PushState, PushStatus};
 use storybus_protocol::rights::{ViewAccount, ViewQueue, ViewWorkspace};
 use storybus_sqlite::{Store, StoreHealth};
@@ -67,18 +69,25 @@ pub(crate) async fn read(
     let mut queues = Vec::new();
     let mut producers = Vec::new();
     let mut kills = Vec::new();
-    let (has_queues, has_producers, has_kills) = tokio::join!(
+    let (takedowns, has_queues, has_producers, has_kills) = tokio::join!(
+        timeout(QUEUES_TIME, bus.count_missing_takedowns()),
         timeout(QUEUES_TIME, count(bus, &mut queues)),
         timeout(QUEUES_TIME, check_producers(bus, &mut producers)),
         timeout(QUEUES_TIME, find_refused_kills(bus, &mut kills)),
     );
-    let complete = [has_queues, has_producers, has_kills]
-        .iter()
-        .all(|has_all| *has_all == Ok(Ok(true)));
+    let takedowns = takedowns.ok().and_then(|counted| {
+        let warn = |error: &storybus_core::ports::StoreError| tracing::warn!(%error, "cannot count the missing takedowns");
+        counted.inspect_err(warn).ok()
+    });
+    let complete = takedowns.is_some()
+        && [has_queues, has_producers, has_kills]
+            .iter()
+            .all(|has_all| *has_all == Ok(Ok(true)));
     let is_held = bus.is_held().await == Ok(true);
     let mut registry = Registry::with_prefix("storybus");
     register_queues(&mut registry, &queues, shown);
     register_producers(&mut registry, &producers, shown);
+    register_missing_takedowns(&mut registry, &queues, &takedowns.unwrap_or_default());
     register_refused_kills(&mut registry, &producers, &kills);
     let health = bus.health();
     register_certificate(&mut registry, health, certificate);
@@ -216,6 +225,25 @@ async fn find_refused_kills(bus: &Bus, kills: &mut Vec<RefusedKill>) -> Result<b
         }
     }
     Ok(complete)
+}
+
+fn register_missing_takedowns(
+    registry: &mut Registry,
+    queues: &[Counted],
+    missing: &BTreeMap<(WorkspaceId, ConnectionId), u64>,
+) {
+    let family = Gauges::default();
+    let help = "Stories that were killed or spiked, and that the consumer may still show";
+    registry.register("takedowns_missing", help, family.clone());
+    let shown = (queues.iter()).map(|(caller, ..)| (&caller.workspace.id, &caller.connection.id, 0));
+    let missing = (missing.iter()).map(|((workspace, consumer), count)| (workspace, consumer, *count));
+    for (workspace, consumer, count) in shown.chain(missing) {
+        let labels = vec![
+            ("tenant", workspace.to_string()),
+            ("consumer", consumer.to_string()),
+        ];
+        family.get_or_create(&labels).set(signed(count));
+    }
 }
 
 fn register_refused_kills(

@@ -47,6 +47,7 @@ pub use ports::queue_control::SqliteQueueControl;
 pub use ports::queues::SqliteQueues;
 pub use ports::snapshots::SqliteSnapshots;
 pub use ports::stories::SqliteStories;
+pub use ports::takedowns::SqliteTakedowns;
 pub use ports::topic::SqliteTopic;
 pub use ports::workspaces::SqliteWorkspaces;
 pub use status::StoreHealth;

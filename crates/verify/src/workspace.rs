@@ -16,7 +16,7 @@ use crate::error::{VerifyError, until_answered};
 
 /// How long a new queue may take to deliver its first message.
 const FIRST_DELIVERY: Duration = Duration::from_secs(90);
-/// How long the archive may lack a message on AWS: a batch that failed once returns after six minutes.
+/// How long the archive may lack a message on AWS: a batch that failed once returns within six minutes.
 pub(crate) const ARCHIVE_DELAY: Duration = Duration::from_secs(360 + 90);
 /// So high that only a rejection makes a dead letter.
 const MAX_RECEIVES: u32 = 1000;

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use storybus_testkit::FakeClock;
 use storybus_testkit::memory::{Claims, Memory};
 
-use crate::world::{Room, World, ask, note, snapshot_of};
+use crate::world::{Answer, Room, World, ask, note, snapshot_of};
 
 fn event_of(story: u64, number: u64) -> Value {
     let mut event = note(number);
@@ -33,8 +33,13 @@ fn erase(world: &World, room: &Room) {
     world.drain(room);
 }
 
+fn assert_discarded(answer: &Answer) {
+    let tolerated = answer.json["tolerated"].as_array().expect("a list");
+    assert!(answer.status == 202 && tolerated.iter().any(|it| it["rule"] == "story.erased"));
+}
+
 #[test]
-fn only_new_events_with_its_story_id_are_refused_and_no_alert_fires() {
+fn only_new_events_with_its_story_id_are_discarded_and_no_alert_fires() {
     for world in worlds() {
         let room = world.room();
         world.accept(&room, &snapshot_of(1, 1));
@@ -44,12 +49,10 @@ fn only_new_events_with_its_story_id_are_refused_and_no_alert_fires() {
 
         for number in 2..6 {
             let late = world.publish_as(&room, &room.producer, &event_of(1, number));
-            late.is_refused(409, "story.erased");
+            assert_discarded(&late);
         }
         let dry_run = ask("POST", format!("/v1/tenants/{}/validate", room.tenant)).of(&room.producer);
-        world
-            .send(dry_run.json(&event_of(1, 2)))
-            .is_refused(409, "story.erased");
+        assert_discarded(&world.send(dry_run.json(&event_of(1, 2))));
         let health = world.operate("GET", &room.of_tenant("producer-health"), None);
         assert_eq!(health.json["producers"][0]["refusals"], Value::Null);
 
@@ -70,7 +73,7 @@ fn the_same_holds_for_a_story_of_events_alone_until_its_reset() {
         world.accept(&room, &event_of(1, 1));
         erase(&world, &room);
         let late = world.publish_as(&room, &room.producer, &event_of(1, 2));
-        late.is_refused(409, "story.erased");
+        assert_discarded(&late);
         world
             .operate("POST", &room.of_tenant("stories/story-1/reset"), None)
             .is_ok();

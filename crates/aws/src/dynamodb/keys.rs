@@ -9,6 +9,7 @@
 //! |---|---|---|---|---|
 //! | idempotency record of a message | `REC#<workspace>#<message id>` | `-` | | `ledger` |
 //! | story | `STORY#<workspace>#<digest, hex>` | `-` | `STORIES#<workspace>` (`TOMBSTONES#<workspace>` if erased), creation time | `ledger` |
+//! | open takedown | `TAKEDOWNS` | `<workspace>#<digest, hex>` | | `ledger`, `takedowns` |
 //! | workspace | `WORKSPACES` | its id | | `workspaces`, counters by `connections` |
 //! | number of workspaces | `WORKSPACES#` | `-` | | `workspaces` |
 //! | connection | `CONN#<id>` | `-` | | `connections` |
@@ -89,6 +90,33 @@ pub(crate) fn record_name(of: &RecordKey) -> String {
 /// The key of a story's state.
 pub(crate) fn story(of: &StoryKey) -> Item {
     key(format!("STORY#{}#{}", of.workspace, hex(&of.digest)), ONLY)
+}
+
+/// The partition of all open takedowns.
+pub(crate) const TAKEDOWNS: &str = "TAKEDOWNS";
+
+/// The key of a story's open takedown.
+pub(crate) fn takedown(of: &StoryKey) -> Item {
+    key(TAKEDOWNS, takedown_place(of))
+}
+
+/// The beginning of the sort keys of a workspace's open takedowns.
+pub(crate) fn takedowns_of(workspace: &WorkspaceId) -> String {
+    format!("{workspace}#")
+}
+
+/// The sort key of an open takedown.
+pub(crate) fn takedown_place(of: &StoryKey) -> String {
+    takedowns_of(&of.workspace) + &hex(&of.digest)
+}
+
+/// The story that such a sort key names.
+pub(crate) fn story_of_takedown(place: &str) -> Option<StoryKey> {
+    let (workspace, digest) = place.split_once('#')?;
+    Some(StoryKey {
+        workspace: workspace.parse().ok()?,
+        digest: u128::from_str_radix(digest, 16).ok()?.to_be_bytes(),
+    })
 }
 
 /// The partition in the index `by_list` that lists a workspace's stories.

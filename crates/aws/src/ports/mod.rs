@@ -14,6 +14,7 @@ pub mod queues;
 pub(crate) mod rates;
 pub(crate) mod signing_keys;
 pub(crate) mod stories;
+pub(crate) mod takedowns;
 pub(crate) mod topic;
 pub(crate) mod workspaces;
 
@@ -79,6 +80,7 @@ impl Aws {
             queue_control: Arc::new(self.queue_control(clock.clone())),
             dead_letters: Arc::new(self.dead_letters(clock.clone())),
             snapshots: archive.clone(),
+            takedowns: Arc::new(self.takedowns()),
             eraser: archive.clone(),
             archive,
             stories: Arc::new(self.stories()),

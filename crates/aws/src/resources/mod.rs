@@ -113,6 +113,23 @@ impl Aws {
     /// Applies a consumer's settings to its resources, and re-creates any that were deleted by
     /// hand. Queue attributes take up to 60 s to take effect, and a filter policy up to 15 minutes.
     pub async fn change_consumer(&self, connection: &Connection) -> Result<(), ResourceError> {
+        self.change_resources(connection, true).await
+    }
+
+    /// Whether a consumer's queue is subscribed to its workspace's topic.
+    pub(crate) async fn is_subscribed(&self, connection: &Connection) -> Result<bool, ResourceError> {
+        let queue = self.config.queue_arn(&self.config.queue_name(&connection.id));
+        Ok(subscription::find(self, workspace_of(connection)?, &queue)
+            .await?
+            .is_some())
+    }
+
+    /// Like [`change_consumer`](Self::change_consumer), but it touches the subscription only if asked to.
+    pub(crate) async fn change_resources(
+        &self,
+        connection: &Connection,
+        with_subscription: bool,
+    ) -> Result<(), ResourceError> {
         let consumer = consumer_of(connection)?;
         let workspace = workspace_of(connection)?;
         let tags = tags::of_stack(self).await?.of_consumer(workspace, &connection.id);
@@ -126,7 +143,9 @@ impl Aws {
             &tags,
         )
         .await?;
-        subscription::of_consumer(self, workspace, &connection.id, &consumer.filter).await?;
+        if with_subscription {
+            subscription::of_consumer(self, workspace, &connection.id, &consumer.filter).await?;
+        }
         Ok(alarms::make(self, connection, &tags).await?)
     }
 

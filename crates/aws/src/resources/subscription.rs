@@ -197,7 +197,11 @@ async fn set(aws: &Aws, subscription: &str, attributes: &[(&str, String)]) -> Re
 }
 
 /// The ARN of a queue's subscription to the workspace's topic, if there is one.
-async fn find(aws: &Aws, workspace: &WorkspaceId, queue: &str) -> Result<Option<String>, StoreError> {
+pub(super) async fn find(
+    aws: &Aws,
+    workspace: &WorkspaceId,
+    queue: &str,
+) -> Result<Option<String>, StoreError> {
     let mut found = None;
     each(aws, workspace, |subscription| {
         if subscription.endpoint() == Some(queue) {

@@ -14,5 +14,6 @@ mod registry;
 mod rejection;
 mod retention;
 mod snapshot_upkeep;
+mod takedowns;
 mod time_to_live;
 mod wire;

@@ -1,12 +1,13 @@
 //! Prints the bus's findings: each with its summary, and each next step as a command.
 
 use serde_json::{Value, json};
+use storybus_protocol::admin::MissingTakedown;
 use storybus_protocol::finding::{Finding, FindingCause, NextStep, Severity};
 use storybus_protocol::health::FailingMessage;
 
 use super::stories::show_command;
 use crate::output::json::plain;
-use crate::output::{Cell, Tone};
+use crate::output::{Cell, Tone, quoted};
 
 /// On a quiet night, one bad message looks like an outage.
 const IF_BLAMED_BY_LOG: &str =
@@ -67,6 +68,10 @@ impl Commands<'_> {
                 format!("message show {message_id}"),
                 "show the message that holds back its story",
             ),
+            NextStep::DismissTakedowns => (
+                format!("stories dismiss-takedowns {id}"),
+                "end the alert, after the stories were taken down by hand",
+            ),
             NextStep::ShowActivity => (format!("activity --producer {id}"), "list its last messages"),
             NextStep::ShowRestore => ("restores show".to_owned(), "list what is left to do"),
             NextStep::ShowStory => return Some((show_command(id, carried), "show who sent it")),
@@ -100,7 +105,31 @@ impl Commands<'_> {
 
     /// The first step that is a command.
     fn first_command(self, finding: &Finding) -> Option<String> {
-        finding.next.iter().find_map(|step| Some(self.command(*step)?.0))
+        match (&finding.cause, finding.next.first()) {
+            (FindingCause::TakedownMissing { stories, .. }, Some(NextStep::ReplayTakedowns)) => {
+                Some(self.replay_command(stories))
+            }
+            // A dismissal is never the first thing to do.
+            (FindingCause::TakedownMissing { .. }, _) => None,
+            _ => finding.next.iter().find_map(|step| Some(self.command(*step)?.0)),
+        }
+    }
+
+    fn replay_command(self, stories: &[MissingTakedown]) -> String {
+        let flags = stories.iter().map(|story| {
+            let separator = if story.story_id.starts_with('-') { '=' } else { ' ' };
+            format!(" --story{separator}{}", quoted(&plain(&story.story_id)))
+        });
+        let consumer = if self.is_own {
+            String::new()
+        } else {
+            format!(" {}", self.id)
+        };
+        format!(
+            "storybus replay{consumer} --latest{} --wait{}",
+            String::from_iter(flags),
+            self.carried
+        )
     }
 
     /// The findings in one cell of a table.

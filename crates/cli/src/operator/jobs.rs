@@ -277,7 +277,7 @@ fn wait(api: &Api, mut job: AnyJob, json: bool) -> Result<u8, Failure> {
     if !job.delivers() {
         return Ok(code);
     }
-    if code == exit::DONE && job.moved == 0 {
+    if code == exit::DONE && job.moved + job.newest_snapshots == 0 {
         output::note(&why_nothing_moved(&job, &api.carried));
         if !json {
             output::next(&job_suggestions::for_skipped_letters(api, &job))?;

@@ -39,7 +39,7 @@ the last backup, and what is left to do after a restore.
 oldest_age_seconds?, hints: [{code, why, command?}]}], \"producers\": [{tenant, tenant_name, client_id, name, last_accepted_at?,
 silent, refusals?: {count, first_at, last_at, rule}, hints}], \"stories\": [{tenant, tenant_name, story_id, refused_snapshot,
 hints}], \"hints\": [], \"restores\": [], \"last_backup_at\", \"findings\": []}. The findings are those of the API.
-A consumer's code is disabled, paused, no_secret, not_reading,
+A consumer's code is takedown_missing, disabled, paused, no_secret, not_reading,
 not_acknowledging, push_gone, push_stalled, dead_letters, dead_letters_expired, holds_archive or unknown. A producer's is refused or
 silent, a story's is kill_refused or interrupted_and_refused, and that of the bus certificate_expiring, backup_overdue or restore_open.
 

@@ -68,6 +68,19 @@ pub enum StoriesVerb {
         #[command(flatten)]
         yes: Yes,
     },
+    /// End the alert about the takedowns that a consumer lacks
+    #[command(
+        after_help = "Use it after the stories were taken down at the consumer by hand. Nothing leaves its queue.\n\nExample:\n  storybus stories dismiss-takedowns website --story 2026-0911-harbour"
+    )]
+    DismissTakedowns {
+        /// Consumer name or ID
+        consumer: String,
+        /// Only this story's takedown; can be repeated. Default: all that the bus reports
+        #[arg(long = "story", value_name = "STORY_ID")]
+        story_ids: Vec<String>,
+        #[command(flatten)]
+        yes: Yes,
+    },
     /// Make a producer the owner of a story
     #[command(after_help = "Example:\n  storybus stories hand-over 2026-0911-harbour newsroom")]
     HandOver {
@@ -107,6 +120,11 @@ pub(super) fn run(noun: &Noun<StoriesVerb>) -> Result<(), Failure> {
         StoriesVerb::DismissRefusals { story_id, yes } => {
             story_actions::dismiss_refusals(&api, story_id, yes.yes, json)
         }
+        StoriesVerb::DismissTakedowns {
+            consumer,
+            story_ids,
+            yes,
+        } => story_actions::dismiss_takedowns(&api, consumer, story_ids, yes.yes, json),
         StoriesVerb::HandOver { story_id, producer } => {
             story_actions::hand_over(&api, story_id, producer, json)
         }

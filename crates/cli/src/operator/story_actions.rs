@@ -4,10 +4,12 @@ use std::time::Duration;
 
 use storybus_client::{Document, Named as _};
 use storybus_protocol::admin::{
-    Consumer, DISMISSAL_NOTE, ERASURE_NOTE, Erasure, Operator, Producer, RESET_NOTE, UNKNOWN_STORY_NOTE,
+    Consumer, DISMISSAL_NOTE, ERASURE_NOTE, Erasure, Operator, Producer, RESET_NOTE, TAKEDOWN_DISMISSAL_NOTE,
+    TakedownDismissalMembers, UNKNOWN_STORY_NOTE,
 };
 use storybus_protocol::id::ConnectionId;
 use storybus_protocol::rule;
+use storybus_protocol::words::count;
 
 use super::api::{Api, note_more};
 use super::flags::Paging;
@@ -58,6 +60,35 @@ pub(super) fn dismiss_refusals(api: &Api, story_id: &str, yes: bool, json: bool)
     output::text(&format!(
         "dismissed the refusals of the story {}\n",
         plain(story_id)
+    ))
+}
+
+pub(super) fn dismiss_takedowns(
+    api: &Api,
+    consumer: &str,
+    story_ids: &[String],
+    yes: bool,
+    json: bool,
+) -> Result<(), Failure> {
+    let consumer = api.named::<Consumer>(consumer)?;
+    let which = TakedownDismissalMembers {
+        story_ids: (!story_ids.is_empty()).then(|| story_ids.to_vec()),
+    };
+    output::note(TAKEDOWN_DISMISSAL_NOTE);
+    output::confirm(
+        &format!("Dismiss the missing takedowns of {}", consumer.name),
+        yes,
+    )?;
+    let answer = api.call(
+        api.operator
+            .dismiss_takedowns(consumer.tenant.as_str(), consumer.id(), &which),
+    )?;
+    if json {
+        return output::answer(answer.json());
+    }
+    output::text(&format!(
+        "dismissed {}\n",
+        count(answer.dismissed, "takedown", "takedowns")
     ))
 }
 

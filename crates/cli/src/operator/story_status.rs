@@ -40,6 +40,15 @@ pub(super) fn fields(status: &StoryStatus, producers: &Names) -> Fields {
         );
         fields.push(("refused", Cell::new(text).toned(Tone::Bad)));
     }
+    for missing in &status.missing_takedowns {
+        let holder = status
+            .consumers
+            .iter()
+            .find(|it| it.client_id == missing.client_id);
+        let name = holder.map_or(missing.client_id.as_str(), |it| &it.name);
+        let text = format!("{name} may still show this story: {}", missing.in_words());
+        fields.push(("takedown missing", Cell::value(&text).toned(Tone::Bad)));
+    }
     fields
 }
 

@@ -2,6 +2,7 @@
 
 use storybus_protocol::admin::{
     Erasure, ErasurePreview, HandoverMembers, RefusalsDismissed, StoryOwner, StoryReset,
+    TakedownDismissalMembers, TakedownsDismissed,
 };
 use storybus_protocol::endpoint::{self};
 
@@ -33,6 +34,17 @@ impl Operator {
         story_id: &str,
     ) -> Result<Document<RefusalsDismissed>, Error> {
         self.call::<endpoint::StoryDismissRefusals>(&[workspace, story_id], &(), &())
+            .await
+    }
+
+    /// Stops following the takedowns that a consumer is reported to lack.
+    pub async fn dismiss_takedowns(
+        &self,
+        workspace: &str,
+        consumer: &str,
+        which: &TakedownDismissalMembers,
+    ) -> Result<Document<TakedownsDismissed>, Error> {
+        self.call::<endpoint::TakedownsDismiss>(&[workspace, consumer], &(), which)
             .await
     }
 

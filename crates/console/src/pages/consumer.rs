@@ -4,7 +4,8 @@ use askama::Template;
 use storybus_core::domain::refusal::Refusal;
 use storybus_core::ops::admin::ConsumerMembers;
 use storybus_core::ports::queues::RETENTION;
-use storybus_protocol::finding::NextStep;
+use storybus_protocol::admin::{TAKEDOWN_DISMISSAL_NOTE, TakedownDismissalMembers};
+use storybus_protocol::finding::{FindingCause, NextStep};
 use storybus_protocol::health::Problem;
 use storybus_protocol::rights::{ControlQueue, ViewQueue};
 
@@ -55,6 +56,35 @@ async fn confirmation(v: &Visit, verb: &str) -> Result<Form, Refusal> {
         format!("{verb} {name}"),
         v.about("consumer"),
     ))
+}
+
+pub(crate) async fn dismiss_takedowns(v: &Visit) -> Answer {
+    let health = storybus_inspect::health_of(&v.queue(ViewQueue).await?).await?;
+    let mut findings = health.findings.iter();
+    let missing = findings.find(|it| matches!(it.cause, FindingCause::TakedownMissing { .. }));
+    let form = confirmation(v, "Dismiss the missing takedowns of")
+        .await?
+        .dangerous()
+        .says(match missing {
+            Some(finding) => format!("It {}.", finding.summary),
+            None => "It lacks no takedown now.".to_owned(),
+        })
+        .says(TAKEDOWN_DISMISSAL_NOTE);
+    let write = async {
+        let all = TakedownDismissalMembers::default();
+        let dismissed = v
+            .queue(ControlQueue)
+            .await?
+            .takedowns_dismiss(&all)
+            .await?
+            .dismissed;
+        redirect(
+            v.about("consumer")
+                .with("done", "takedowns-dismissed")
+                .with("count", dismissed),
+        )
+    };
+    form.handle(v, write).await
 }
 
 async fn set_paused(v: &Visit, paused: bool) -> Answer {

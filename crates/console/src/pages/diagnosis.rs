@@ -99,7 +99,12 @@ fn fine(v: &Visit, health: &Health) -> Note {
 }
 
 fn note(v: &Visit, health: &Health, finding: &Finding) -> Note {
-    let buttons = Vec::from_iter(finding.next.iter().map(|step| button(v, health, *step)));
+    let buttons = Vec::from_iter(
+        finding
+            .next
+            .iter()
+            .map(|step| button(v, health, &finding.cause, *step)),
+    );
     Note {
         label: finding.cause.label(),
         class: class(finding.severity),
@@ -111,7 +116,7 @@ fn note(v: &Visit, health: &Health, finding: &Finding) -> Note {
 }
 
 /// `None` for a step that has no page, or that the person may not take.
-fn button(v: &Visit, health: &Health, step: NextStep) -> Option<(&'static str, Link)> {
+fn button(v: &Visit, health: &Health, cause: &Cause, step: NextStep) -> Option<(&'static str, Link)> {
     let may = |action| v.principal.may(action, health.tenant.as_str());
     let (may_operate, is_admin) = (may(Action::ControlQueue), may(Action::ManageWorkspace));
     let to = |page| link(health, page);
@@ -126,6 +131,17 @@ fn button(v: &Visit, health: &Health, step: NextStep) -> Option<(&'static str, L
             "Move to the dead letters",
             to("dead-letter").with("m", message_id),
         ),
+        NextStep::ReplayTakedowns if may_operate => {
+            let Cause::TakedownMissing { stories, .. } = cause else {
+                return None;
+            };
+            let ids = Vec::from_iter(stories.iter().map(|it| it.story_id.as_str())).join("\n");
+            (
+                "Replay the takedowns",
+                to("replay").with("latest", "yes").with("story_ids", ids),
+            )
+        }
+        NextStep::DismissTakedowns if may_operate => ("Dismiss", to("dismiss-takedowns")),
         NextStep::ShowAttempts => ("Show the attempts", to("push-attempts")),
         NextStep::ListDeadLetters => ("Open dead letters", to("dead-letters")),
         _ => return None,
@@ -189,6 +205,7 @@ fn sentence(v: &Visit, health: &Health, finding: &Finding) -> String {
                 text::count(queue.dead_lettered, "message")
             );
         }
+        Cause::TakedownMissing { .. } => return format!("{name} {}.", finding.summary),
         Cause::DeadLettersExpired => {
             return format!(
                 "{} of {name} expired.",

@@ -227,6 +227,7 @@ fn mark(trouble: StoryTrouble) -> (&'static str, &'static str) {
     match trouble {
         StoryTrouble::Refused => ("Snapshot refused", "bad"),
         StoryTrouble::KillRefused => ("Kill refused", "bad"),
+        StoryTrouble::TakedownMissing => ("Takedown missing", "bad"),
         StoryTrouble::Interrupted => ("Publish interrupted", "bad"),
         StoryTrouble::InterruptedAndRefused => ("Interrupted and refused", "bad"),
         StoryTrouble::OpenGate => ("Open gate", "warn"),

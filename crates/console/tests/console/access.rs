@@ -272,6 +272,7 @@ fn every_link_works_and_hostile_values_stay_text() {
             "search",
             "resume",
             "enable",
+            "dismiss-takedowns",
             "push-retry-all"
         ]
     );

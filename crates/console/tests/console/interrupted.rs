@@ -167,7 +167,8 @@ fn an_interrupted_snapshot_does_not_outdate_the_last_published_one() {
     world.manage("POST", &path, json!({"skip_outdated": true}));
     world.finish_jobs();
     let redriven = world.settle_all(&room, &room.consumer, None);
-    assert_eq!(Vec::from_iter(redriven.iter().map(id)), [newest]);
+    // The interrupted snapshot is a kill, so the job ends with a blank takedown.
+    assert_eq!((redriven.len(), id(&redriven[0])), (2, newest));
 }
 
 fn stories_with(mark: &str, world: &World, room: &Room) -> Vec<Value> {

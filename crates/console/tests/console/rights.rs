@@ -12,7 +12,7 @@ const PAGES: [&str; 4] = [
     "stories story activity rule message search consumers consumer dead-letters push-attempts producers producer jobs job",
     "compare message-download dead-letters-download try snapshot-download",
     "pause resume purge dead-letters-delete redrive replay job-cancel story-reset story-handover push-retry push-dead-letter push-test \
-     resend dead-letter story-dismiss-refusals push-retry-all",
+     resend dead-letter story-dismiss-refusals dismiss-takedowns push-retry-all",
     "consumer-form consumer-delete consumer-secret-new consumer-secret-delete workspace-form \
      producer-form producer-delete producer-secret-new producer-secret-delete \
      push-secrets push-secret-new push-secret-delete story-erase restore-close enable",

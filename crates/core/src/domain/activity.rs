@@ -1,10 +1,10 @@
 //! What happens at the bus, for operators.
 
 use serde::{Deserialize, Serialize};
-use storybus_protocol::Violation;
 use storybus_protocol::admin::RulePath;
 use storybus_protocol::id::{ConnectionId, WorkspaceId};
 use storybus_protocol::rule::{self, About, Fault, Retry};
+use storybus_protocol::{StoryType, Violation};
 
 use super::refusal::RefusalKind;
 use super::time::Millis;
@@ -51,9 +51,9 @@ pub struct RefusedPublish {
     /// Whether it is a snapshot that a newer one has replaced.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_outdated: bool,
-    /// Its `payload.story_type`, if that is one of the [`ENDINGS`].
+    /// Its `payload.story_type`, if that ends a story.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub ending: Option<String>,
+    pub ending: Option<StoryType>,
     /// How many earlier refusals of its producer, by the same rules, have
     /// [no entry of their own](super::refusal_fold).
     #[serde(default, skip_serializing_if = "is_zero")]
@@ -90,16 +90,6 @@ impl RefusedPublish {
         let passes = |about: &About| about.retry != Retry::No || about.fault == Fault::Nobody;
         (!rule::about(first).is_some_and(passes)).then_some(first)
     }
-}
-
-/// The story types that end a story.
-pub const ENDINGS: [&str; 3] = ["KILLED", "SPIKED", ARCHIVED];
-/// The one of them that takes no story down.
-pub const ARCHIVED: &str = "ARCHIVED";
-
-/// Whether it is an ending that takes a story down, as archiving does not.
-pub fn is_urgent(ending: Option<&str>) -> bool {
-    matches!(ending, Some("KILLED" | "SPIKED"))
 }
 
 /// The most rules of one entry.

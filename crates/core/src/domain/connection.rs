@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use storybus_protocol::StoryType;
 pub use storybus_protocol::admin::Rate;
 use storybus_protocol::id::{ConnectionId, ConnectionKind, SecretId, WorkspaceId};
 use storybus_protocol::push::PushSecret;
@@ -20,8 +21,6 @@ use super::time::Millis;
 /// an outage.
 pub const MAX_SECRETS: usize = 2;
 
-/// The `story_type` whose last snapshot is kept longest.
-pub const PLANNED: &str = "PLANNED";
 const PLANNED_RETENTION: Duration = Duration::from_hours(400 * 24);
 const USUAL_ARCHIVE: Duration = Duration::from_hours(30 * 24);
 
@@ -69,10 +68,12 @@ impl Workspace {
     /// A story can be planned many months ahead. An operator who has set a time, or has shortened the archive, wants
     /// texts to be gone by then.
     #[must_use]
-    pub fn snapshot_retention(&self, archive: Duration, story_type: Option<&str>) -> Duration {
+    pub fn snapshot_retention(&self, archive: Duration, story_type: Option<StoryType>) -> Duration {
         match self.snapshot_days {
             Some(days) => Duration::from_secs(u64::from(days) * 86_400),
-            None if story_type == Some(PLANNED) && archive >= USUAL_ARCHIVE => archive.max(PLANNED_RETENTION),
+            None if story_type == Some(StoryType::Planned) && archive >= USUAL_ARCHIVE => {
+                archive.max(PLANNED_RETENTION)
+            }
             None => archive,
         }
     }

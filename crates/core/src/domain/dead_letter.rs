@@ -7,6 +7,7 @@ use storybus_protocol::admin::Takedown;
 use storybus_protocol::id::{JobId, MessageId};
 
 use super::archived::Position;
+use super::blank_takedown::is_blank_takedown;
 use super::message::{About, Attributes};
 use super::time::Millis;
 
@@ -85,9 +86,9 @@ impl DeadLetter {
         super::envelope::read_takedown(&self.attributes, &self.body)
     }
 
-    /// The digest of its story, if it is a snapshot.
+    /// The digest of its story, if it is a snapshot or a blank takedown.
     pub(crate) fn story(&self) -> Option<[u8; 16]> {
-        let attributes = Some(&self.attributes).filter(|attributes| attributes.is_snapshot())?;
+        let attributes = Some(&self.attributes).filter(|it| it.is_snapshot() || is_blank_takedown(it))?;
         About::of_message(&self.body, attributes).story
     }
 

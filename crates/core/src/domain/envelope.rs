@@ -5,9 +5,10 @@
 
 use serde_json::Value;
 use storybus_json::{Document, Kind};
+use storybus_protocol::StoryType;
 use storybus_protocol::admin::Takedown;
 
-use super::activity::{ARCHIVED, is_urgent};
+use super::blank_takedown::is_blank_takedown;
 use super::message::{Attributes, MAX_DEPTH};
 
 /// The whole envelope, to show it to people. A number beyond `f64` becomes its text. `null` if the body is damaged.
@@ -28,31 +29,31 @@ pub fn read_payload(body: &[u8]) -> Value {
         .unwrap_or_default()
 }
 
-/// The `story_type` of a snapshot.
+/// The `story_type` of a snapshot, unless SOM 1.0 lacks it.
 #[must_use]
-pub fn read_story_type(body: &[u8]) -> Option<String> {
+pub fn read_story_type(body: &[u8]) -> Option<StoryType> {
     let document = Document::parse(body).ok()?;
     let payload = document.root().get("payload")?;
-    payload.get("story_type")?.as_str().map(str::to_owned)
+    StoryType::parse(payload.get("story_type")?.as_str()?)
 }
 
 /// Whether a snapshot kills or spikes its story.
 #[must_use]
 pub fn is_takedown(body: &[u8]) -> bool {
-    is_urgent(read_story_type(body).as_deref())
+    read_story_type(body).is_some_and(StoryType::is_takedown)
 }
 
 /// How a message takes its story down, if it is a snapshot that does.
 #[must_use]
 pub fn read_takedown(attributes: &Attributes, body: &[u8]) -> Option<Takedown> {
-    let snapshot = attributes.is_snapshot().then_some(body)?;
-    Takedown::of_story_type(&read_story_type(snapshot)?)
+    let snapshot = (attributes.is_snapshot() || is_blank_takedown(attributes)).then_some(body)?;
+    read_story_type(snapshot)?.takedown()
 }
 
 /// Whether a snapshot archives its story.
 #[must_use]
 pub fn is_archiving(body: &[u8]) -> bool {
-    read_story_type(body).as_deref() == Some(ARCHIVED)
+    read_story_type(body) == Some(StoryType::Archived)
 }
 
 fn convert(value: storybus_json::Value<'_>) -> Value {

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 pub use storybus_protocol::type_pattern::{InvalidPattern, TypePattern};
 
+use super::blank_takedown::is_blank_takedown;
 use super::message::Attributes;
 
 /// The largest product of a filter's list lengths, by SNS's rule.
@@ -56,7 +57,9 @@ impl Filter {
         if !topic_prefixes.is_empty() && !topic_prefixes.iter().any(|p| a.topic.starts_with(p.as_str())) {
             return Some(FilterList::TopicPrefixes);
         }
-        (!sources.is_empty() && !sources.contains(&a.system_id)).then_some(FilterList::Sources)
+        // Only a job delivers a blank takedown, to the consumer that needs it.
+        let is_wanted = (sources.is_empty() || sources.contains(&a.system_id)) && !is_blank_takedown(a);
+        (!is_wanted).then_some(FilterList::Sources)
     }
 
     /// Whether its types allow anything but snapshots.

@@ -15,6 +15,9 @@ use super::time::Millis;
 /// How long a job is kept after its end: 30 days.
 pub const JOB_RETENTION: std::time::Duration = std::time::Duration::from_secs(30 * 24 * 3600);
 
+/// The name of the bus itself, where it acts without a client.
+pub(crate) const BUS_ACTOR: &str = "storybus";
+
 /// A job with its progress.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Job {
@@ -321,6 +324,12 @@ impl Job {
     #[must_use]
     pub fn expires_at(&self) -> Option<Millis> {
         self.ended_at().map(|at| at.plus(JOB_RETENTION))
+    }
+
+    /// Whether the round of takedowns has started it. It has no walk, and delivers only takedowns.
+    #[must_use]
+    pub fn is_for_takedowns(&self) -> bool {
+        self.created_by == BUS_ACTOR && matches!(self.work, Work::Latest(_))
     }
 
     /// Whether it has ended.

@@ -2,17 +2,15 @@
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use storybus_protocol::StoryType;
 use storybus_protocol::id::{CorrelationId, MessageId};
-use storybus_som::Family;
 
+use super::bare_snapshot::{BareSnapshot, DEFAULT_TOPIC, SYSTEM, StoryFacts, number_after};
 use super::message::Attributes;
 use super::time::Millis;
 
 /// The `producer_id` of every notice.
 pub const PRODUCER: &str = "p-storybus-erasure";
-/// The `originating_system` of every notice.
-pub const SYSTEM: &str = "storybus";
 /// The end of a notice's message id. A queue has only the id when a consumer rejects a message.
 const ID_SUFFIX: &[u8; 6] = b"erased";
 /// What the ledger has as the last snapshot of an erased story without a published kill.
@@ -51,15 +49,10 @@ impl KillNotice {
         highest_number: &str,
         updated_at: Millis,
     ) -> Self {
-        let next = highest_number
-            .parse::<u128>()
-            .ok()
-            .and_then(|number| number.checked_add(1));
         Self {
             message_id: kill_notice_id(uuid),
             correlation_id,
-            // SOM sets no limit. A leading digit raises a number of any size and notation.
-            sequence_number: next.map_or_else(|| format!("1{highest_number}"), |next| next.to_string()),
+            sequence_number: number_after(highest_number),
             updated_at,
             topic: None,
             source: None,
@@ -70,38 +63,22 @@ impl KillNotice {
     /// Its envelope and attributes.
     #[must_use]
     pub fn message(&self, story_id: &str) -> Option<(Bytes, Attributes)> {
-        let attributes = Attributes {
-            message_type: "story.context".to_owned(),
-            family: Some(Family::StoryContext.name().to_owned()),
-            topic: self.topic.as_deref().unwrap_or("som.story.context").to_owned(),
-            correlation_id: self.correlation_id.to_string(),
-            producer_id: PRODUCER.parse().ok()?,
-            system_id: self.source.as_deref().unwrap_or(SYSTEM).to_owned(),
-            som_version: "1.0.0".to_owned(),
-            trace: None,
-            story_epoch: self.story_epoch,
+        let kind = BareSnapshot {
+            producer: PRODUCER,
+            story_type: StoryType::Killed,
+            slug: "ERASED",
+            headline: "Erased",
         };
-        let envelope = json!({
-            "som_version": attributes.som_version,
-            "message_id": self.message_id,
-            "correlation_id": self.correlation_id,
-            "message_type": attributes.message_type,
-            "timestamp": self.updated_at.to_rfc3339(),
-            "originating_system": {"system_id": SYSTEM, "system_type": "custom"},
-            "topic": attributes.topic,
-            "payload": {
-                "story_id": story_id,
-                "slug": "ERASED",
-                "headline": "Erased",
-                "story_type": "KILLED",
-                "sequence_number": Value::Null,
-                "updated_at": self.updated_at.to_rfc3339(),
-            },
-        });
-        // `Value` would round a long number. Within a string, the quotes would be escaped.
-        let number = format!(r#""sequence_number":{}"#, self.sequence_number);
-        let body = envelope.to_string().replace(r#""sequence_number":null"#, &number);
-        Some((body.into(), attributes))
+        kind.message(&StoryFacts {
+            message_id: self.message_id,
+            correlation_id: self.correlation_id,
+            story_id,
+            sequence_number: &self.sequence_number,
+            updated_at: &self.updated_at.to_rfc3339(),
+            story_epoch: self.story_epoch,
+            topic: self.topic.as_deref().unwrap_or(DEFAULT_TOPIC),
+            source: self.source.as_deref().unwrap_or(SYSTEM),
+        })
     }
 }
 

@@ -9,12 +9,15 @@ use storybus_json::{Document, Value};
 use storybus_protocol::id::{ConnectionId, CorrelationId, MessageId, WorkspaceId};
 use storybus_som::Family;
 
+use super::blank_takedown::is_blank_takedown;
 use super::record::{Token, story_digest};
 use super::time::Millis;
 use super::trace_context::{TRACEPARENT, TRACESTATE, TraceContext};
 
 /// The largest body, in bytes.
 pub const MAX_BODY: usize = 240_000;
+/// A body that is too large is still read up to this size, so that its refusal can name its story.
+pub const MAX_REFUSED_BODY: usize = 1024 * 1024;
 /// The largest body and attributes together, in bytes: what one SNS message carries.
 /// <https://docs.aws.amazon.com/sns/latest/api/API_Publish.html>
 pub const MAX_WITH_ATTRIBUTES: usize = 262_144;
@@ -80,10 +83,10 @@ pub struct Attributes {
 }
 
 impl Attributes {
-    /// Whether the message is a `story.context`.
+    /// Whether the message is one of its story's snapshots. A blank takedown only has the form of one.
     #[must_use]
     pub fn is_snapshot(&self) -> bool {
-        self.family.as_deref() == Some(Family::StoryContext.name())
+        self.family.as_deref() == Some(Family::StoryContext.name()) && !is_blank_takedown(self)
     }
 
     /// Names and values, in a fixed order.

@@ -3,6 +3,8 @@
 pub mod activity;
 pub mod archived;
 pub(crate) mod aws_session;
+pub mod bare_snapshot;
+pub mod blank_takedown;
 pub mod connection;
 pub mod dead_letter;
 pub mod delivery;
@@ -13,6 +15,7 @@ pub mod job;
 pub mod kill_notice;
 pub mod message;
 pub mod networks;
+pub mod open_takedown;
 pub mod ownership;
 pub mod push_header;
 pub mod record;

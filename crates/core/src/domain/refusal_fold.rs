@@ -6,9 +6,10 @@
 
 use std::collections::{HashMap, HashSet};
 
+use storybus_protocol::StoryType;
 use storybus_protocol::id::ConnectionId;
 
-use super::activity::{RefusedPublish, is_urgent};
+use super::activity::RefusedPublish;
 
 /// A refused snapshot marks its story. So beyond the allowance, the first refusal of so many stories still
 /// gets an entry of its own.
@@ -21,13 +22,13 @@ const URGENT_STORIES: usize = STORIES + 500;
 struct Group {
     rules: Vec<String>,
     is_outdated: bool,
-    ending: Option<String>,
+    ending: Option<StoryType>,
 }
 
 struct Share<T> {
     unfolded: usize,
     /// The stories that have got an entry beyond the allowance, each with the ending that was refused.
-    stories: HashSet<(String, Option<String>)>,
+    stories: HashSet<(String, Option<StoryType>)>,
     /// Each with the number of its newest refusal, which orders those of one millisecond.
     groups: HashMap<Group, (u64, RefusedPublish, T)>,
 }
@@ -61,20 +62,20 @@ impl<T> RefusalFold<T> {
             share.unfolded += 1;
             return Some((refusal, tag));
         }
-        let room = match is_urgent(refusal.ending.as_deref()) {
+        let room = match refusal.ending.is_some_and(StoryType::is_takedown) {
             true => URGENT_STORIES,
             false => STORIES,
         };
         if let Some(story) = refusal.marked_story()
             && share.stories.len() < room
-            && share.stories.insert((story.to_owned(), refusal.ending.clone()))
+            && share.stories.insert((story.to_owned(), refusal.ending))
         {
             return Some((refusal, tag));
         }
         let group = Group {
             rules: refusal.rules.clone(),
             is_outdated: refusal.is_outdated,
-            ending: refusal.ending.clone(),
+            ending: refusal.ending,
         };
         if let Some((_, earlier, _)) = share.groups.get(&group) {
             refusal.folded += earlier.count();

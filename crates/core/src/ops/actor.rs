@@ -2,6 +2,8 @@
 
 use storybus_protocol::id::ConnectionId;
 
+use crate::domain::job::BUS_ACTOR;
+
 /// Who does it, for the audit.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Actor {
@@ -17,7 +19,7 @@ impl Actor {
     #[must_use]
     pub fn bus() -> Self {
         Self {
-            id: "storybus".to_owned(),
+            id: BUS_ACTOR.to_owned(),
             person: None,
             based_on: None,
         }

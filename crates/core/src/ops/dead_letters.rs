@@ -320,7 +320,11 @@ impl QueueHandle<ControlQueue> {
                 let mut keys = Memo::keys(&Vec::from_iter(marks.chain([of_any])));
                 keys.sort_unstable();
                 keys.dedup();
-                bus.ports.memos.put(&keys, "", expires_at).await.map_err(failed)?;
+                bus.ports
+                    .memos
+                    .put(&keys, &began.0.to_string(), expires_at)
+                    .await
+                    .map_err(failed)?;
                 let positions: Vec<_> = heads.into_iter().map(|head| head.position).collect();
                 count += letters
                     .delete(queue, &positions, audit.take().as_ref())

@@ -2,7 +2,8 @@
 //!
 //! A dismissal ends all earlier refusals of a story, and the deletion of a producer ends that producer's.
 //! Its refused kills stay, because those stories are still live. A reset of a story ends the earlier refusals of strangers. A reset is also how a kill gets
-//! past a wrong `sequence_number`, so it leaves the refusal of a producer that writes the story.
+//! past a wrong `sequence_number`, so it leaves the refusal of a producer that writes the story, and every refused
+//! takedown but that of a producer which does not own the story.
 
 use std::collections::BTreeSet;
 
@@ -33,6 +34,12 @@ pub struct EndedRefusals {
     /// The time of the last dismissal, which a later reset keeps.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     dismissed_at: Option<Millis>,
+    /// Whether refused takedowns outlast it. They do not outlast a reset that a release up to 0.15 has stored.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    keeps_takedowns: bool,
+    /// Such a reset, if this one has replaced it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    earlier: Option<Box<Self>>,
 }
 
 impl EndedRefusals {
@@ -41,7 +48,11 @@ impl EndedRefusals {
     pub fn ends(&self, refused: &RefusedSnapshot) -> bool {
         let is_owner = self.owner.as_ref() == Some(&refused.producer_id);
         let is_writer = self.writers.contains(&refused.producer_id) && refused.rule != rule::STORY_NOT_OWNER;
-        Some(refused.at) <= self.dismissed_at || (refused.at <= self.at && !is_owner && !is_writer)
+        let is_kept =
+            self.keeps_takedowns && refused.takedown().is_some() && refused.rule != rule::STORY_NOT_OWNER;
+        Some(refused.at) <= self.dismissed_at
+            || (refused.at <= self.at && !is_owner && !is_writer && !is_kept)
+            || self.earlier.as_ref().is_some_and(|earlier| earlier.ends(refused))
     }
 }
 
@@ -54,6 +65,8 @@ impl Bus {
             owner: None,
             writers: BTreeSet::new(),
             dismissed_at: Some(now),
+            keeps_takedowns: true,
+            earlier: None,
         };
         self.store_ended_refusals(story, &dismissal).await
     }
@@ -71,7 +84,12 @@ impl Bus {
             .filter(|head| head.about.sequence_number.is_some());
         let earlier = self.ended_refusals(story).await?;
         let reset = EndedRefusals {
-            dismissed_at: earlier.and_then(|earlier| earlier.dismissed_at),
+            dismissed_at: earlier.as_ref().and_then(|earlier| earlier.dismissed_at),
+            keeps_takedowns: true,
+            earlier: earlier.and_then(|it| match it.keeps_takedowns {
+                true => it.earlier,
+                false => Some(Box::new(it)),
+            }),
             writers: snapshots.map(|head| head.attributes.producer_id).collect(),
             at: self.ports.clock.now(),
             owner: named.and_then(|named| named.story.state.owner().cloned()),

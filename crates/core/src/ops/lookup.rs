@@ -2,13 +2,12 @@
 
 use storybus_json::Document;
 use storybus_protocol::id::{ConnectionKind, MessageId, WorkspaceId};
-use storybus_protocol::rule;
+use storybus_protocol::{StoryType, rule};
 use storybus_som::story::Title;
 
 use super::admin::{Page, PageBuilder, not_a_place};
 use super::refused_by_store;
 use crate::bus::Bus;
-use crate::domain::activity::{ARCHIVED, is_urgent};
 use crate::domain::archived::{Archived, Order, Position};
 use crate::domain::connection::Connection;
 use crate::domain::envelope::read_story_type;
@@ -147,9 +146,9 @@ impl Bus {
         heads.retain(|head| head.attributes.is_snapshot());
         for head in heads {
             let snapshot = unless_damaged(archive.get(&key.workspace, &head.position).await)?;
-            match snapshot.and_then(|it| read_story_type(&it.body)).as_deref() {
-                Some(ARCHIVED) => {}
-                other => return Ok(is_urgent(other)),
+            match snapshot.and_then(|it| read_story_type(&it.body)) {
+                Some(StoryType::Archived) => {}
+                other => return Ok(other.is_some_and(StoryType::is_takedown)),
             }
         }
         Ok(false)

@@ -40,6 +40,13 @@ impl Memo<EndedRefusals> {
     }
 }
 
+impl Memo<Option<(WorkspaceId, [u8; 16])>> {
+    /// The story after which the next round of takedowns continues. Without it, the round begins at the front.
+    pub(crate) fn takedown_round() -> Self {
+        Self::new("takedown-round/bus".to_owned(), DAY)
+    }
+}
+
 impl Memo<Millis> {
     /// Without it, the consumer seems never to have asked for messages, until it next does.
     pub fn last_receive(consumer: &ConnectionId) -> Self {
@@ -65,7 +72,8 @@ impl Memo<Millis> {
 }
 
 impl Memo<PlainText> {
-    /// A mark. Without it, a trace takes the message for acknowledged.
+    /// The time of the deletion, in milliseconds; releases up to 0.15 left it empty. Without it, a trace takes
+    /// the message for acknowledged, and so does a round of takedowns that has not seen the dead letter.
     pub fn deleted_dead_letter(consumer: &ConnectionId, message: MessageId) -> Self {
         Self::new(format!("deleted/{consumer}/{message}"), RETENTION)
     }

@@ -28,6 +28,7 @@ pub mod search;
 pub mod session;
 pub mod story;
 pub mod submission;
+pub mod takedowns;
 pub mod token;
 pub(crate) mod token_cache;
 

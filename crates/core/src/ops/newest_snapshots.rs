@@ -5,10 +5,10 @@
 
 use std::time::Duration;
 
+use storybus_protocol::StoryType;
 use storybus_protocol::id::MessageId;
 
 use crate::bus::Bus;
-use crate::domain::activity::{ARCHIVED, is_urgent};
 use crate::domain::archived::{Archived, Head, Order};
 use crate::domain::connection::{Connection, Role};
 use crate::domain::envelope::{is_takedown, read_story_type};
@@ -48,11 +48,15 @@ impl NewestSnapshots {
 
     fn add(&mut self, consumer: &Connection, snapshot: Archived) {
         let (story_type, passes) = (read_story_type(&snapshot.body), passes(consumer, &snapshot.head));
-        match story_type.as_deref() {
-            Some(ARCHIVED) if passes && self.archiving.is_none() => self.archiving = Some(snapshot),
-            Some(ARCHIVED) => {}
+        match story_type {
+            Some(StoryType::Archived) if passes && self.archiving.is_none() => {
+                self.archiving = Some(snapshot)
+            }
+            Some(StoryType::Archived) => {}
             // A narrowed filter must not bring back a story whose kill the consumer has had.
-            story_type if passes || is_urgent(story_type) => self.content = Some(snapshot),
+            story_type if passes || story_type.is_some_and(StoryType::is_takedown) => {
+                self.content = Some(snapshot)
+            }
             _ => self.has_met_live = true,
         }
     }

@@ -12,6 +12,7 @@ use storybus_protocol::id::WorkspaceId;
 use super::refused_by_store;
 use crate::bus::Bus;
 use crate::domain::archived::{Archived, Head};
+use crate::domain::blank_takedown::is_made_from;
 use crate::domain::connection::{Connection, Role};
 use crate::domain::dead_letter::DeadLetter;
 use crate::domain::delivery::QueueKey;
@@ -71,7 +72,7 @@ impl Bus {
                 .and_then(|story| heads.get(&story))
                 // Only a producer's snapshot is newer than a kill.
                 .filter(|head| !is_kill_notice(&letter.attributes) || !is_head_of_erased(**head))
-                .is_some_and(|head| *head != letter.message_id)
+                .is_some_and(|head| *head != letter.message_id && !is_made_from(letter.message_id, *head))
         };
         Ok(letters.iter().zip(stories).map(is_outdated).collect())
     }

@@ -6,7 +6,7 @@ use serde_json::json;
 use storybus_protocol::admin::HandoverMembers;
 use storybus_protocol::id::{ConnectionId, ConnectionKind, MessageId, WorkspaceId};
 use storybus_protocol::rights::{EraseStory, ReadStory, RepairStory};
-use storybus_protocol::rule;
+use storybus_protocol::{StoryType, rule};
 use storybus_som::story::StoryState;
 
 use super::admin::{MAX_ATTEMPTS, limits, overtaken, refused_by_registry};
@@ -51,7 +51,7 @@ pub(crate) fn erased() -> Refusal {
     Refusal::policy(
         RefusalKind::Conflict,
         rule::STORY_ERASED,
-        "an admin has erased this story; the bus takes no message with its story_id until an admin resets it",
+        "an admin has erased this story; the bus takes no snapshot with its story_id until an admin resets it",
     )
 }
 
@@ -107,11 +107,7 @@ impl Bus {
     /// Whether a stored snapshot is served.
     pub fn keeps_snapshot(&self, workspace: &Workspace, snapshot: &Archived) -> bool {
         self.keeps_snapshot_of_type(workspace, &snapshot.head, None)
-            || self.keeps_snapshot_of_type(
-                workspace,
-                &snapshot.head,
-                read_story_type(&snapshot.body).as_deref(),
-            )
+            || self.keeps_snapshot_of_type(workspace, &snapshot.head, read_story_type(&snapshot.body))
     }
 
     /// Whether a snapshot of this age would be served if it had this `story_type`.
@@ -119,7 +115,7 @@ impl Bus {
         &self,
         workspace: &Workspace,
         head: &Head,
-        story_type: Option<&str>,
+        story_type: Option<StoryType>,
     ) -> bool {
         let retention = workspace.snapshot_retention(self.ports.archive.retention(), story_type);
         self.ports.capabilities.serves_all_stored

@@ -13,6 +13,7 @@ use storybus_protocol::id::MessageId;
 use storybus_som::story::StoryState;
 
 use super::StoreError;
+use crate::domain::open_takedown::Unexamined;
 use crate::domain::record::{Record, RecordKey, Story, StoryKey, Token};
 use crate::domain::time::Millis;
 
@@ -41,6 +42,18 @@ pub struct NewRecord {
     pub now: Millis,
     /// How long an attempt holds its claim.
     pub window: Duration,
+}
+
+impl NewRecord {
+    /// Whether the same write opens the story's entry in [the list of takedowns](super::Takedowns), and why.
+    #[must_use]
+    pub fn opens_takedown(&self) -> Option<Unexamined> {
+        let takedown = self.story.as_ref()?.state.takedown()?;
+        Some(match takedown.message_id == self.key.message_id {
+            true => Unexamined::Takedown,
+            false => Unexamined::Archiving,
+        })
+    }
 }
 
 /// A story with a new head.

@@ -30,6 +30,7 @@ pub mod secret_hasher;
 pub mod snapshots;
 pub mod stores;
 pub mod stories;
+pub mod takedowns;
 pub mod topic;
 pub mod workspaces;
 
@@ -56,5 +57,6 @@ pub use secret_hasher::SecretHasher;
 pub use snapshots::Snapshots;
 pub use stores::{EngineCapabilities, EngineStores};
 pub use stories::Stories;
+pub use takedowns::Takedowns;
 pub use topic::Topic;
 pub use workspaces::Workspaces;

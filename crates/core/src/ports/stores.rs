@@ -7,7 +7,7 @@ use storybus_protocol::id::ConnectionId;
 
 use super::{
     ActivityLog, Archive, AuditLog, Connections, DeadLetters, Eraser, Jobs, Ledger, Memos, QueueControl,
-    Queues, Snapshots, Stories, Topic, Workspaces,
+    Queues, Snapshots, Stories, Takedowns, Topic, Workspaces,
 };
 
 /// The ports that an engine implements.
@@ -31,6 +31,8 @@ pub struct EngineStores {
     pub stories: Arc<dyn Stories>,
     /// The last snapshot of each story.
     pub snapshots: Arc<dyn Snapshots>,
+    /// The takedowns that some consumer may lack.
+    pub takedowns: Arc<dyn Takedowns>,
     /// Erasure of stories.
     pub eraser: Arc<dyn Eraser>,
     /// Replays and redrives.

@@ -36,8 +36,9 @@ impl Reader {
             .await?;
         let mut entries = Vec::with_capacity(page.entries.len());
         for consumers in page.entries.chunks(evidence::AT_ONCE) {
-            entries.extend(try_join_all(consumers.iter().map(|c| self.health_of(c))).await?);
+            entries.extend(try_join_all(consumers.iter().map(|c| self.queue_health(c))).await?);
         }
+        self.add_missing_takedowns(&tenant.id, &mut entries).await?;
         Ok(Page {
             entries,
             next: page.next,
@@ -50,6 +51,15 @@ impl Reader {
     ///
     /// `503 bus.unavailable`.
     pub(crate) async fn health_of(&self, connection: &Connection) -> Result<Health, Refusal> {
+        let mut health = self.queue_health(connection).await?;
+        let workspace = health.tenant.clone();
+        self.add_missing_takedowns(&workspace, std::slice::from_mut(&mut health))
+            .await?;
+        Ok(health)
+    }
+
+    /// The same without its missing takedowns, which a list reads once for all consumers.
+    async fn queue_health(&self, connection: &Connection) -> Result<Health, Refusal> {
         let key = QueueKey {
             workspace: connection.workspace.clone().ok_or_else(Refusal::internal)?,
             consumer: connection.id.clone(),

@@ -1,12 +1,15 @@
 //! What follows from each cause: its severity, its next steps, and its summary.
 
-use storybus_protocol::admin::{Queue, RefusedSnapshot};
+use storybus_protocol::admin::{MissingReason, Queue, RefusedSnapshot};
 use storybus_protocol::finding::{
     Finding, FindingCause as Cause, NextStep as Step, QueueTrend, Severity, Subject,
 };
 use storybus_protocol::health::FailurePattern;
 use storybus_protocol::push::ConcurrencyLimit;
 use storybus_protocol::words::{count, span};
+
+/// The most characters of a story's id in a summary.
+const MAX_NAMED_ID: usize = 100;
 
 /// What the summary of a consumer's finding mentions besides its cause.
 pub(super) struct ConsumerFacts<'a> {
@@ -86,6 +89,12 @@ fn next_steps(cause: &Cause) -> Vec<Step> {
             other => vec![Step::ShowAttempts, other],
         },
         Cause::EndpointSlow => vec![Step::ShowAttempts, Step::RaisePushConcurrency],
+        Cause::TakedownMissing { stories, .. } => {
+            match stories.iter().all(|it| it.reason == MissingReason::Waiting) {
+                true => vec![Step::AwaitTakedowns, Step::DismissTakedowns],
+                false => vec![Step::ReplayTakedowns, Step::DismissTakedowns],
+            }
+        }
         Cause::DeadLettersExpired => vec![Step::Replay],
         Cause::HoldsArchive => vec![Step::EmptyQueue],
         Cause::Refused { .. } | Cause::Silent { .. } => vec![Step::ShowActivity],
@@ -157,6 +166,18 @@ fn summary(cause: &Cause, facts: Option<&ConsumerFacts<'_>>) -> String {
             queue.map_or("", Queue::dead_letter_bound).to_owned() + &letters(queue.map(|it| it.dead_lettered))
         }
         Cause::DeadLettersExpired => letters(queue.and_then(|it| it.expired_dead_letters)) + " expired",
+        Cause::TakedownMissing { count: all, stories } => {
+            let named = stories.iter().map(|it| {
+                let id = String::from_iter(it.story_id.chars().take(MAX_NAMED_ID));
+                format!("{id} ({})", it.in_words())
+            });
+            let more = (*all > stories.len() as u64).then(|| "and more".to_owned());
+            format!(
+                "may still show {} taken down: {}",
+                count(*all, "story that was", "stories that were"),
+                Vec::from_iter(named.chain(more)).join(", ")
+            )
+        }
         Cause::HoldsArchive => "its messages keep the archive above --archive-bytes".to_owned(),
         Cause::Refused { refusals } => format!(
             "{} refused since {}, last by {}",

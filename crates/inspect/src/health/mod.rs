@@ -13,6 +13,7 @@ mod rhythm;
 mod sampler;
 mod stall;
 mod survey;
+mod takedowns;
 mod traffic;
 mod trend;
 

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use storybus_core::domain::activity::{RefusedPublish, is_urgent};
+use storybus_core::domain::activity::RefusedPublish;
 use storybus_core::domain::record::story_digest;
 use storybus_core::domain::time::Millis;
 use storybus_core::ports::activity::ACTIVITY_RETENTION;
@@ -66,7 +66,7 @@ impl StoryRefusals {
 }
 
 fn is_takedown(refused: &RefusedSnapshot) -> bool {
-    is_urgent(refused.ending.as_deref())
+    refused.takedown().is_some()
 }
 
 pub(super) fn story_key(digest: [u8; 16]) -> String {
@@ -103,8 +103,8 @@ impl OpenRefusals {
         if self.stories.get(&key).is_none_or(|last| last.at < refused.at) {
             self.stories.insert(key.clone(), snapshot.clone());
         }
-        if refused.ending.is_some() {
-            snapshot.ending.clone_from(&refused.ending);
+        if let Some(ending) = refused.ending {
+            snapshot.ending = Some(ending.to_string());
             let endings = self.endings.entry(key).or_default();
             let mut of_producer = endings.iter_mut().filter(|it| it.producer_id == refused.producer);
             match of_producer.find(|it| is_takedown(it) == is_takedown(&snapshot)) {

@@ -4,12 +4,13 @@
 //! get it, so it makes up for nothing.
 
 use storybus_core::domain::archived::{Head, Order};
-use storybus_core::domain::envelope::read_story_type;
+use storybus_core::domain::envelope::{is_archiving, read_story_type};
 use storybus_core::domain::record::{Record, RecordKey, RecordState, Story, StoryKey};
 use storybus_core::domain::time::Millis;
 use storybus_core::ports::StoreError;
 use storybus_core::ports::archive::HeadQuery;
 use storybus_core::ports::snapshots::unless_damaged;
+use storybus_protocol::StoryType;
 use storybus_protocol::admin::RefusedSnapshot;
 use storybus_protocol::id::{ConnectionId, MessageId, WorkspaceId};
 
@@ -47,7 +48,7 @@ impl From<Record> for SnapshotAcceptance {
 #[derive(Default)]
 pub(super) struct LastPublished {
     pub(super) acceptance: Option<SnapshotAcceptance>,
-    pub(super) story_type: Option<String>,
+    pub(super) story_type: Option<StoryType>,
 }
 
 impl Reader {
@@ -59,7 +60,7 @@ impl Reader {
     ) -> Result<LastPublished, StoreError> {
         let of_head = |acceptance| LastPublished {
             acceptance,
-            story_type: story.state.story_type().map(str::to_owned),
+            story_type: story.state.known_type(),
         };
         let record = self.ledger_record(&key.workspace, story.head).await?;
         let is_trusted = |record: &Record| {
@@ -91,6 +92,7 @@ impl Reader {
     }
 
     /// Whether the bus has accepted a snapshot of the story from the refused producer after the refusal.
+    /// An archiving does not count after a refused takedown, because it takes no story down.
     pub(super) async fn has_published(
         &self,
         key: &StoryKey,
@@ -108,7 +110,18 @@ impl Reader {
                 }
                 if head.attributes.is_snapshot() && head.attributes.producer_id == refused.producer_id {
                     let record = self.ledger_record(&key.workspace, head.message_id).await?;
-                    return Ok(acceptance(record, head).at > refused.at);
+                    if acceptance(record, head).at <= refused.at {
+                        return Ok(false);
+                    }
+                    let snapshot = match refused.takedown() {
+                        Some(_) => {
+                            unless_damaged(self.ports().archive.get(&key.workspace, &head.position).await)?
+                        }
+                        None => return Ok(true),
+                    };
+                    if snapshot.is_some_and(|it| !is_archiving(&it.body)) {
+                        return Ok(true);
+                    }
                 }
             }
             before = heads.get(PAGE - 1).map(|head| head.position.clone());

@@ -1,7 +1,7 @@
 //! Which stories are marked, because consumers lack a snapshot that the bus has refused.
 //!
 //! A refusal marks its story until a snapshot is published. A refused kill, or another snapshot that
-//! would have ended the story, stays until the story ends or until its producer's next snapshot is
+//! would have ended the story, stays until the story ends or until its producer's next live snapshot is
 //! accepted: the snapshots of other producers do not say what it would have said. Archiving takes no
 //! story down, so it does not make up for a kill or a spike. An operator can
 //! dismiss a refusal.
@@ -10,11 +10,11 @@ use std::cmp::Reverse;
 use storybus_core::Bus;
 
 use futures::future::try_join_all;
-use storybus_core::domain::activity::{ARCHIVED, is_urgent};
 use storybus_core::domain::record::StoryKey;
 use storybus_core::domain::time::Millis;
 use storybus_core::ports::StoreError;
 use storybus_core::ports::stories::NamedStory;
+use storybus_protocol::StoryType;
 use storybus_protocol::admin::RefusedSnapshot;
 use storybus_protocol::id::WorkspaceId;
 
@@ -225,10 +225,10 @@ impl Reader {
             endings: Vec::new(),
         };
         let mut endings = refusals.endings;
-        match published.story_type.as_deref() {
-            story_type if is_urgent(story_type) => return Ok(open),
-            Some(ARCHIVED) => {
-                endings.retain(|refused| is_urgent(refused.ending.as_deref()));
+        match published.story_type {
+            Some(story_type) if story_type.is_takedown() => return Ok(open),
+            Some(StoryType::Archived) => {
+                endings.retain(|refused| refused.takedown().is_some());
                 if endings.is_empty() || self.was_taken_down_before_archiving(key).await? {
                     // A late copy of that kill is no news either.
                     open.newest
@@ -241,7 +241,9 @@ impl Reader {
         for refused in endings {
             let is_withdrawn = match &last {
                 Some(last) if last.at > refused.at => {
-                    last.producer == refused.producer_id || self.has_published(key, &refused, since).await?
+                    let is_archived = published.story_type == Some(StoryType::Archived);
+                    (last.producer == refused.producer_id && !is_archived)
+                        || self.has_published(key, &refused, since).await?
                 }
                 _ => false,
             };

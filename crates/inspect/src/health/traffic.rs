@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use storybus_core::Bus;
 use storybus_core::domain::activity::RefusedPublish;
 use storybus_core::domain::archived::{Order, TimeRange};
+use storybus_core::domain::blank_takedown::is_blank_takedown;
 use storybus_core::domain::connection::{Connection, Workspace};
 use storybus_core::domain::kill_notice::is_kill_notice;
 use storybus_core::domain::refusal::Refusal;
@@ -34,7 +35,7 @@ pub const TRAFFIC_STEP: Duration = Duration::from_secs(300);
 const STEP_MILLIS: i64 = 300_000;
 /// Messages and refusals may be stored so late, so the sampler stays behind by this time.
 const LAG: Duration = Duration::from_secs(60);
-/// The same where a function stores them afterwards. A write that failed is repeated after six minutes,
+/// The same where a function stores them afterwards. A write that failed is repeated within six minutes,
 /// and Lambda retries a throttled function at intervals of up to five.
 const REMOTE_LAG: Duration = Duration::from_secs(600);
 /// The limits of one round of the sampler, for each workspace.
@@ -368,7 +369,7 @@ impl Reader {
             sent.extend(
                 heads
                     .into_iter()
-                    .filter(|head| !is_kill_notice(&head.attributes))
+                    .filter(|head| !is_kill_notice(&head.attributes) && !is_blank_takedown(&head.attributes))
                     .map(|head| (head.published_at, head.attributes.producer_id)),
             );
             let Some((position, at)) = last else { break };

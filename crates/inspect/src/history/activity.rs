@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 
 use storybus_core::domain::activity::RefusedPublish;
 use storybus_core::domain::archived::{Head, Order, Position, TimeRange};
+use storybus_core::domain::blank_takedown::is_blank_takedown;
 use storybus_core::domain::connection::Workspace;
 use storybus_core::domain::filter::TypePattern;
 use storybus_core::domain::kill_notice::is_kill_notice;
@@ -75,7 +76,11 @@ impl Activity {
     fn is_wanted(&self, query: &ActivityQuery<'_>) -> bool {
         let (producer, rules): (_, &[String]) = match self {
             // No producer has sent it, and an erased story is in no list.
-            Self::Published(head) if is_kill_notice(&head.attributes) => return false,
+            Self::Published(head)
+                if is_kill_notice(&head.attributes) || is_blank_takedown(&head.attributes) =>
+            {
+                return false;
+            }
             Self::Published(head) => (&head.attributes.producer_id, &[]),
             Self::Refused(refused) => (&refused.producer, &refused.rules),
         };

@@ -1,7 +1,7 @@
 //! The stories of a workspace by their last change.
 
 use storybus_core::domain::archived::{Archived, Head, Position};
-use storybus_core::domain::connection::{PLANNED, Workspace};
+use storybus_core::domain::connection::Workspace;
 use storybus_core::domain::kill_notice::is_kill_notice;
 use storybus_core::domain::refusal::Refusal;
 use storybus_core::ops::admin::Page;
@@ -9,6 +9,7 @@ use storybus_core::ops::refused_by_store;
 use storybus_core::ops::scan::Scan;
 use storybus_core::ops::search::Words;
 use storybus_json::{Document, Value};
+use storybus_protocol::StoryType;
 use storybus_som::story::Title;
 
 use super::StoryDetail;
@@ -112,7 +113,7 @@ impl Reader {
             let is_end = found.len() < count;
             for snapshot in found {
                 // All that follow are older still.
-                if !self.keeps_snapshot_of_type(&workspace, &snapshot.head, Some(PLANNED)) {
+                if !self.keeps_snapshot_of_type(&workspace, &snapshot.head, Some(StoryType::Planned)) {
                     break 'read false;
                 }
                 if entries.len() >= limit {

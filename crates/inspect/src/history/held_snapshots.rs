@@ -3,18 +3,19 @@
 use futures::future::try_join_all;
 use storybus_core::domain::archived::{Archived, Head};
 use storybus_core::domain::connection::{Connection, Role};
+use storybus_core::domain::envelope::read_story_type;
 use storybus_core::domain::filter::Filter;
 use storybus_core::domain::job::{Job, JobState, Work};
 use storybus_core::domain::kill_notice::is_kill_notice;
+use storybus_core::domain::open_takedown::{OpenTakedown, Stage};
 use storybus_core::domain::record::{StoryKey, story_digest};
 use storybus_core::domain::refusal::Refusal;
 use storybus_core::domain::time::Millis;
 use storybus_core::ops::interruption::InterruptedHead;
 use storybus_core::ops::refused_by_store;
 use storybus_core::ports::stories::NamedStory;
-use storybus_json::Document;
+use storybus_protocol::StoryType;
 use storybus_protocol::admin::{Delivery, DeliveryState, NotRoutedBecause, SnapshotStatus, StoryHolder};
-use storybus_som::story::has_ended;
 
 use super::not_routed::why_not_routed;
 use super::story_index::StoryIndex;
@@ -32,6 +33,37 @@ fn note_interruption(holder: &mut StoryHolder) {
         holder.state = Unknown;
         holder.reason = Some("the publish of the last snapshot was interrupted".to_owned());
     }
+}
+
+/// The story's entry among the open takedowns has the last word on who lacks its takedown.
+fn note_takedown(holder: &mut StoryHolder, entry: Option<&OpenTakedown>, sees_waiting: bool) {
+    let lacking = entry.and_then(|entry| entry.progress.lacking.get(&holder.client_id));
+    let is_filtered = holder.state == SnapshotStatus::Behind && holder.excluded_by.is_some();
+    let is_examined = entry.is_none_or(|entry| entry.unexamined.is_none());
+    let (state, reason) = match lacking.map(|it| (it.reported, &it.stage)) {
+        Some((Some(reason), _)) => (
+            SnapshotStatus::Behind,
+            format!("its takedown {}", reason.in_words()),
+        ),
+        Some((None, Stage::Queued(queued))) if queued.iter().all(|it| it.redelivery.is_none()) => return,
+        Some((None, _)) => (
+            SnapshotStatus::Behind,
+            "the bus is delivering its takedown".to_owned(),
+        ),
+        None if is_filtered && is_examined && !holder.has_joined_later() => {
+            let state = if sees_waiting {
+                SnapshotStatus::Current
+            } else {
+                SnapshotStatus::Queued
+            };
+            (
+                state,
+                "it has had a takedown, unless an operator has dismissed that".to_owned(),
+            )
+        }
+        None => return,
+    };
+    (holder.state, holder.reason, holder.excluded_by) = (state, Some(reason), None);
 }
 
 /// What became of one snapshot at one consumer. Of several deliveries, the greatest counts.
@@ -62,8 +94,7 @@ impl SnapshotOutcome {
 /// Whether a replay selects a message. A snapshot was its story's last until `replaced_at`.
 pub(super) fn replay_selects(job: &Job, snapshot: &Archived, replaced_at: Option<Millis>) -> bool {
     let head = &snapshot.head;
-    let is_ended =
-        || Document::parse(&snapshot.body).is_ok_and(|it| it.root().get("payload").is_some_and(has_ended));
+    let is_ended = || read_story_type(&snapshot.body).is_some_and(StoryType::is_terminal);
     let is_in_time = match &job.work {
         Work::Replay { from, to, chosen, .. } => {
             (*from..*to).contains(&head.published_at)
@@ -73,6 +104,7 @@ pub(super) fn replay_selects(job: &Job, snapshot: &Archived, replaced_at: Option
         }
         Work::Latest(latest) => {
             head.attributes.is_snapshot()
+                && !job.is_for_takedowns()
                 && head.published_at <= job.created_at
                 && replaced_at.is_none_or(|at| job.finished_at.is_some_and(|end| end <= at))
                 && !(latest.skip_ended && is_ended())
@@ -201,6 +233,13 @@ impl Reader {
         }
         let was_erased = snapshots.iter().any(|it| is_kill_notice(&it.head.attributes));
         let has_earlier = was_erased || index.has_earlier_snapshots || !is_archived_whole;
+        let takedown = story.story.state.takedown();
+        let entry = match takedown {
+            Some(_) => self.open_takedowns(Some(&key.workspace), &[key.digest]).await,
+            None => Ok(Vec::new()),
+        };
+        let entry = entry.map_err(refused)?.pop();
+        let sees_waiting = self.ports().capabilities.sees_waiting;
         let held = audience.consumers.iter().enumerate().map(|(n, client)| {
             let own: Vec<_> = snapshots
                 .iter()
@@ -239,6 +278,9 @@ impl Reader {
             }
             if interrupted.is_some() {
                 note_interruption(&mut held);
+            }
+            if takedown.is_some() {
+                note_takedown(&mut held, entry.as_ref(), sees_waiting);
             }
             held
         });

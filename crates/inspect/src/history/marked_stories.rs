@@ -98,10 +98,50 @@ impl Reader {
             StoryTrouble::Refused => RefusedStoryScope::All,
             StoryTrouble::KillRefused => RefusedStoryScope::Endings,
             StoryTrouble::InterruptedAndRefused => RefusedStoryScope::Interrupted,
+            StoryTrouble::TakedownMissing => return self.list_missing_takedowns(&search, after, limit).await,
             StoryTrouble::Interrupted => return self.list_interrupted(&search, after, limit).await,
             _ => return self.list_by_messages(&search, after, limit).await,
         };
         self.list_refused(&search, scope, after, limit).await
+    }
+
+    /// Lists them from their entries, the one that was missed last first.
+    async fn list_missing_takedowns(
+        &self,
+        search: &MarkSearch<'_>,
+        after: Option<&str>,
+        limit: usize,
+    ) -> Result<Page<MarkedStory>, Refusal> {
+        let (after, workspace) = (after.map(place).transpose()?, &search.workspace.id);
+        let open = self.open_takedowns(Some(workspace), &[]).await;
+        let open = open.map_err(|e| refused_by_store("marked_stories", &e))?;
+        let places = open.into_iter().filter_map(|entry| {
+            let since = entry.reported().map(|(.., since)| since).max()?;
+            Some(((since, u128::from_be_bytes(entry.story.digest)), entry.story))
+        });
+        let mut rest = Vec::from_iter(places.filter(|(place, _)| after.is_none_or(|after| *place < after)));
+        rest.sort_unstable();
+        let words = Words::of(search.filter.search);
+        let mut scan = Scan::within(&*self.ports().clock, CHECKED, TIME);
+        let mut entries = Vec::new();
+        while !rest.is_empty() {
+            let some = rest.split_off(rest.len().saturating_sub(AT_ONCE.min(limit - entries.len())));
+            let mut stories = Vec::new();
+            for (_, key) in some.iter().rev() {
+                if let Some(named) = self.story_stored(key).await? {
+                    let titled = self.titled_if_matching(workspace, search.detail, &named, &words);
+                    stories.extend(titled.await?.map(|story| MarkedStory::new(story, None, false)));
+                }
+            }
+            entries.extend(self.keep_marked(search, stories).await?);
+            if !rest.is_empty() && (entries.len() >= limit || !scan.continues_after(some.len())) {
+                let next = some
+                    .first()
+                    .map(|((at, digest), _)| format!("{}.{digest:x}", at.0));
+                return Ok(Page { entries, next });
+            }
+        }
+        Ok(Page { entries, next: None })
     }
 
     async fn list_interrupted(

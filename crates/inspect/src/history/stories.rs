@@ -13,6 +13,7 @@ use storybus_core::ops::search::Words;
 use storybus_core::ops::story::story_not_found;
 use storybus_core::ports::archive::HeadQuery;
 use storybus_core::ports::stories::NamedStory;
+use storybus_protocol::StoryType;
 use storybus_protocol::id::WorkspaceId;
 use storybus_som::story::Title;
 
@@ -166,8 +167,8 @@ impl Reader {
         workspace: &WorkspaceId,
         named: &NamedStory,
     ) -> Result<bool, Refusal> {
-        let (Some("KILLED" | "SPIKED"), Some(story_id)) = (named.story.state.story_type(), &named.story_id)
-        else {
+        let is_takedown = named.story.state.known_type().is_some_and(StoryType::is_takedown);
+        let Some(story_id) = named.story_id.as_ref().filter(|_| is_takedown) else {
             return Ok(false);
         };
         let key = StoryKey {

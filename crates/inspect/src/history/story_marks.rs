@@ -86,6 +86,16 @@ impl Reader {
                 .then_some(StoryTrouble::DeadLetter);
             troubles.push(dead.into_iter().chain([StoryTrouble::NotChecked]).collect());
         }
+        let open = self.open_takedowns(Some(&tenant.id), stories).await;
+        for entry in open.map_err(|e| refused_by_store("story_troubles", &e))? {
+            let own = troubles
+                .iter_mut()
+                .zip(stories)
+                .find(|(_, digest)| **digest == entry.story.digest);
+            if let Some((troubles, _)) = own.filter(|_| entry.reported().next().is_some()) {
+                troubles.insert(0, StoryTrouble::TakedownMissing);
+            }
+        }
         for (troubles, refusal) in troubles.iter_mut().zip(refusals) {
             troubles.splice(..0, refusal.as_ref().map(StoryTrouble::of_refusal));
         }

@@ -99,7 +99,9 @@ impl StoryRoutes {
                         *from <= last.published_at && first_at < *to && is_chosen
                     }
                     Work::Latest(_) => {
-                        first_at <= job.created_at && route.left_at.is_none_or(|at| job.created_at <= at)
+                        !job.is_for_takedowns()
+                            && first_at <= job.created_at
+                            && route.left_at.is_none_or(|at| job.created_at <= at)
                     }
                     _ => false,
                 };

@@ -78,6 +78,10 @@ impl Reader {
             status
                 .consumers
                 .sort_by_cached_key(|holder| (holder.state, holder.name.to_lowercase()));
+            let open = self.open_takedowns(Some(&key.workspace), &[key.digest]).await;
+            if let Some(entry) = open.map_err(refused)?.first() {
+                status.missing_takedowns = self.missing_takedowns(entry).await.map_err(refused)?;
+            }
             status.erased = story.story.state.is_erased();
             status.interrupted_snapshot = interrupted.as_ref().map(|head| head.message_id);
             status.interrupted_producer_id = interrupted.and_then(|head| head.producer);

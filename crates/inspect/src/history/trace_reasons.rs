@@ -169,7 +169,11 @@ impl Reader {
             return Ok(());
         };
         let mut replaced_at = None;
-        if head.attributes.is_snapshot() && jobs.iter().any(|job| matches!(job.work, Work::Latest(_))) {
+        if head.attributes.is_snapshot()
+            && jobs
+                .iter()
+                .any(|job| matches!(job.work, Work::Latest(_)) && !job.is_for_takedowns())
+        {
             replaced_at = self.replaced_at(audience, head).await.map_err(refused)?;
         }
         jobs.retain(|job| replay_selects(job, &message, replaced_at));

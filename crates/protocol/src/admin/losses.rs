@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::StoryType;
 use crate::id::JobId;
 use crate::time::{Millis, rfc3339};
 
@@ -20,11 +21,7 @@ impl Takedown {
     /// That of a snapshot with this `story_type`, if it is one.
     #[must_use]
     pub fn of_story_type(story_type: &str) -> Option<Self> {
-        match story_type {
-            "KILLED" => Some(Self::Kill),
-            "SPIKED" => Some(Self::Spike),
-            _ => None,
-        }
+        StoryType::parse(story_type)?.takedown()
     }
 
     /// `kill` or `spike`.

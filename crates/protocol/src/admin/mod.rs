@@ -29,6 +29,7 @@ mod secrets;
 mod stories;
 mod story_marks;
 mod story_status;
+mod takedowns;
 mod workspaces;
 
 pub use activity::*;
@@ -46,6 +47,7 @@ pub use secrets::*;
 pub use stories::*;
 pub use story_marks::*;
 pub use story_status::*;
+pub use takedowns::*;
 pub use workspaces::*;
 
 #[cfg(test)]

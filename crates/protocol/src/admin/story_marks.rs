@@ -9,6 +9,8 @@ pub enum StoryTrouble {
     Refused,
     /// Its kill was refused, or another snapshot that would have ended it, and it is still live.
     KillRefused,
+    /// It was killed or spiked, and a consumer may still show it.
+    TakedownMissing,
     /// The publish of its last snapshot was interrupted.
     Interrupted,
     /// Only a filter: the story has that mark, and one of a refusal.
@@ -33,7 +35,8 @@ pub enum StoryTrouble {
 
 impl StoryTrouble {
     /// Those that a list can be filtered by.
-    pub const FILTERS: [Self; 10] = [
+    pub const FILTERS: [Self; 11] = [
+        Self::TakedownMissing,
         Self::KillRefused,
         Self::Refused,
         Self::Interrupted,
@@ -61,6 +64,7 @@ impl StoryTrouble {
         match self {
             Self::Refused => "refused",
             Self::KillRefused => "kill_refused",
+            Self::TakedownMissing => "takedown_missing",
             Self::Interrupted => "interrupted",
             Self::InterruptedAndRefused => "interrupted_and_refused",
             Self::Hold => "hold",

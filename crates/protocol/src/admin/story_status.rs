@@ -2,7 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Activity, NotRoutedBecause};
+use super::{Activity, MissingTakedown, NotRoutedBecause, Takedown};
+use crate::StoryType;
 use crate::id::{ConnectionId, MessageId};
 use crate::newer::{StandIn, or_stand_in};
 #[cfg(feature = "schema")]
@@ -16,8 +17,8 @@ pub struct StoryStatus {
     /// The headline of its last snapshot. Not for viewers.
     pub headline: Option<String>,
     /// Present from the refusal of its newest snapshot until a snapshot is accepted. A refused kill
-    /// stays until the story ends, or until its producer's next snapshot is accepted. Deleting the
-    /// producer ends it too, and so does a reset of a story that the producer does not own.
+    /// stays until the story is taken down, or until its producer's next live snapshot is accepted, or until an
+    /// operator dismisses it.
     pub refused_snapshot: Option<RefusedSnapshot>,
     /// The message of its last snapshot, if that publish was interrupted: it is recorded, but not known
     /// to be published.
@@ -27,6 +28,9 @@ pub struct StoryStatus {
     #[serde(default)]
     #[cfg_attr(feature = "schema", schemars(with = "Option<ProducerId>"))]
     pub interrupted_producer_id: Option<ConnectionId>,
+    /// The consumers that may still show it, although it was killed or spiked.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub missing_takedowns: Vec<MissingTakedown>,
     /// Its last five refused messages, the newest first.
     pub refusals: Vec<Activity>,
     /// Up to 50 warnings and links, holds first, then the open gates and flags of its last snapshot.
@@ -126,12 +130,19 @@ impl RefusedSnapshot {
     /// The word for the snapshot in the console and the command line, if it would have ended its story.
     #[must_use]
     pub fn ending_in_words(&self) -> Option<&'static str> {
-        Some(match self.ending.as_deref()? {
-            "KILLED" => "kill",
-            "SPIKED" => "spike",
-            "ARCHIVED" => "archiving",
-            _ => "end",
-        })
+        Some(
+            match (self.takedown(), StoryType::parse(self.ending.as_deref()?)) {
+                (Some(takedown), _) => takedown.name(),
+                (None, Some(StoryType::Archived)) => "archiving",
+                (None, _) => "end",
+            },
+        )
+    }
+
+    /// How the snapshot would have taken its story down, if it is a kill or a spike.
+    #[must_use]
+    pub fn takedown(&self) -> Option<Takedown> {
+        Takedown::of_story_type(self.ending.as_deref()?)
     }
 }
 

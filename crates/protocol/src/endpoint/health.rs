@@ -34,6 +34,16 @@ endpoints! {
         is_slow: true,
     }
 
+    /// Dismiss a consumer's missing takedowns
+    ///
+    /// The bus no longer follows them, so they fire no alert. Use it after the stories were taken down by hand.
+    TakedownsDismiss: POST InQueue "/dismiss-takedowns" needs ControlQueue {
+        request: admin::TakedownDismissalMembers,
+        answer: admin::TakedownsDismissed,
+        returns: "How many were dismissed.",
+        tag: "queues",
+    }
+
     /// The health of a consumer
     ///
     /// Its problems, with the evidence.

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::admin::RefusedSnapshot;
+use crate::admin::{MissingTakedown, RefusedSnapshot};
 use crate::failing::{FailingMessage, FailurePattern};
 use crate::problem::{Problem, RefusalStreak};
 use crate::push::LastAnswer;
@@ -84,6 +84,13 @@ pub enum FindingCause {
     },
     /// The endpoint takes messages, and fewer than arrive.
     EndpointSlow,
+    /// The consumer may still show stories that were killed or spiked.
+    TakedownMissing {
+        /// How many.
+        count: u64,
+        /// The newest five.
+        stories: Vec<MissingTakedown>,
+    },
     /// The consumer has dead letters.
     DeadLetters,
     /// Dead letters of the consumer have expired.
@@ -152,6 +159,7 @@ impl FindingCause {
             Self::RejectsAll => "Rejecting",
             Self::EndpointGone => "Endpoint gone",
             Self::EndpointAskedToWait { .. } => "Asked to wait",
+            Self::TakedownMissing { .. } => "Takedown missing",
             Self::DeadLetters => "Dead letters",
             Self::DeadLettersExpired => "Dead letters expired",
             Self::HoldsArchive => "Holds the archive",

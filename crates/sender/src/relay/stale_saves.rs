@@ -9,7 +9,7 @@ use std::time::Duration;
 use serde::Deserialize;
 use serde_json::{Map, Value};
 use storybus_client::Producer;
-use storybus_protocol::rule;
+use storybus_protocol::{StoryType, rule};
 
 use super::Relay;
 use super::observer::Ended;
@@ -52,7 +52,7 @@ impl Snapshot {
     }
 
     fn is_takedown(&self) -> bool {
-        matches!(self.text("story_type"), "KILLED" | "SPIKED")
+        StoryType::parse(self.text("story_type")).is_some_and(StoryType::is_takedown)
     }
 
     fn entries(&self) -> HashSet<(&'static str, &str)> {

@@ -10,8 +10,8 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use storybus_protocol::id::MessageId;
-use storybus_protocol::rule;
 use storybus_protocol::time::{Millis, ceil_millis};
+use storybus_protocol::{StoryType, rule};
 
 use super::error::{SaveError, invalid};
 use crate::envelope::{Built, Cause, Draft};
@@ -26,8 +26,6 @@ const FAR_FUTURE: Duration = Duration::from_secs(366 * 86_400);
 const STAMPS: [&str; 2] = ["sequence_number", "updated_at"];
 const REQUIRED: [&str; 4] = ["story_id", "slug", "headline", "story_type"];
 const WITHOUT_EMPTY_FORM: [&str; 2] = ["priority", "government_approval"];
-const ENDED: [&str; 3] = ["KILLED", "SPIKED", "ARCHIVED"];
-const STORY_TYPES: [&str; 6] = ["PLANNED", "ACTIVE", "KILLED", "SPIKED", "ARCHIVED", "ORPHAN"];
 const ASSET_TYPES: [&str; 17] = [
     "VIDEO",
     "AUDIO",
@@ -289,10 +287,10 @@ impl StoryState {
 
     /// Refuses the names that SOM 1.0 lacks, which a later snapshot would have to repeat.
     fn check_names(&self) -> Result<(), SaveError> {
-        if !STORY_TYPES.contains(&text(&self.0, "story_type")) {
+        if StoryType::parse(text(&self.0, "story_type")).is_none() {
             return Err(invalid(format!(
                 "story_type must be one of {}",
-                STORY_TYPES.join(", ")
+                StoryType::ALL.map(StoryType::name).join(", ")
             )));
         }
         if let Some(name) = self.0.keys().find(|name| !is_member(name)) {
@@ -315,7 +313,8 @@ impl StoryState {
     fn follow(&mut self, story: &Members) -> Result<(), SaveError> {
         let before = text(story, "story_type");
         let after = text(&self.0, "story_type");
-        if ENDED.contains(&before) && !ENDED.contains(&after) {
+        let has_ended = |name| StoryType::parse(name).is_some_and(StoryType::is_terminal);
+        if has_ended(before) && !has_ended(after) {
             return Err(SaveError::Conflict {
                 rule: rule::STORY_TYPE_LEFT_TERMINAL,
                 text: format!(

@@ -295,6 +295,7 @@ async fn prepare_after(
 
     Ok(async move {
         let jobs = jobs::start(bus.clone(), wake, stopping.subscribe());
+        tokio::spawn(crate::takedowns::follow(bus.clone(), stopping.subscribe()));
         tokio::spawn(console::sample_queues(bus.clone(), stopping.subscribe()));
         let counts = Counts {
             open: metrics.connections.clone(),

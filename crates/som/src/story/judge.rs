@@ -2,11 +2,11 @@
 
 use storybus_json::{Number, Value};
 use storybus_protocol::time::{Millis, Timestamp, ceil_millis};
-use storybus_protocol::{Source, Violation, rule};
+use storybus_protocol::{Source, StoryType, Violation, rule};
 
 use super::digests::Digests;
 use super::snapshot::{ASSET, ID, Snapshot};
-use super::state::{End, StoryState};
+use super::state::{StoryState, end_of};
 use crate::schema::quoted;
 
 /// How many missing members a message names.
@@ -70,10 +70,11 @@ impl StoryState {
     /// Whether this one [follows](Self::follows) a snapshot that is neither the first to end the story,
     /// nor a kill or a spike of an archived one.
     pub fn replaces(&self, payload: Value<'_>) -> bool {
-        let is_new_ending = matches!(
-            (self.end, Snapshot(payload).story_type().and_then(End::of)),
-            (None, Some(_)) | (Some(End::Archived), Some(End::Killed | End::Spiked))
-        );
+        let is_new_ending = match (self.end, end_of(Snapshot(payload))) {
+            (_, None) => false,
+            (None, Some(_)) => true,
+            (Some(last), Some(end)) => end.is_takedown() && !last.is_takedown(),
+        };
         self.follows(payload) && !is_new_ending
     }
 
@@ -252,7 +253,7 @@ fn type_changed(count: usize) -> Violation {
     violation(rule::ASSET_TYPE_CHANGED, "/payload/assets", message)
 }
 
-fn left_terminal(end: End) -> Violation {
+fn left_terminal(end: StoryType) -> Violation {
     let message = format!(
         "the story is {}, and does not come back; begin another story",
         end.name()

@@ -23,11 +23,13 @@
 mod difference;
 mod digests;
 mod judge;
+mod routes;
 mod snapshot;
 mod state;
 mod title;
 
 pub use difference::difference;
 pub use judge::Judgement;
-pub use state::{StoryState, has_ended};
+pub use routes::{Route, StandingTakedown};
+pub use state::StoryState;
 pub use title::Title;

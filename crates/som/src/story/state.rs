@@ -4,9 +4,11 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use storybus_json::Value;
+use storybus_protocol::StoryType;
 use storybus_protocol::id::ConnectionId;
 
 use super::digests::Digests;
+use super::routes::{Route, StandingTakedown};
 use super::snapshot::{ASSET, ID, Snapshot};
 use super::title::Title;
 
@@ -29,7 +31,7 @@ pub struct StoryState {
         rename = "m",
         default,
         skip_serializing_if = "<[_]>::is_empty",
-        with = "names"
+        with = "shared"
     )]
     pub(super) members: Arc<[String]>,
     /// Asset ids with types.
@@ -37,7 +39,7 @@ pub struct StoryState {
     pub(super) assets: Digests<ASSET>,
     /// The story type, if it is one that a story does not come back from.
     #[serde(rename = "e", default, skip_serializing_if = "Option::is_none")]
-    pub(super) end: Option<End>,
+    pub(super) end: Option<StoryType>,
     /// The story type, as sent.
     #[serde(rename = "t", default, skip_serializing_if = "Option::is_none")]
     pub(super) story_type: Option<String>,
@@ -64,19 +66,36 @@ pub struct StoryState {
     /// The consumers that got the kill of an erased story.
     #[serde(rename = "k", default, skip_serializing_if = "Vec::is_empty")]
     pub(super) kill_recipients: Vec<ConnectionId>,
+    /// Absent in what releases up to 0.15 have stored.
+    #[serde(
+        rename = "w",
+        default,
+        skip_serializing_if = "<[_]>::is_empty",
+        with = "shared"
+    )]
+    pub(super) routes: Arc<[Route]>,
+    #[serde(rename = "l", default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) lacks_routes: bool,
+    #[serde(rename = "d", default, skip_serializing_if = "Option::is_none")]
+    pub(super) takedown: Option<Box<StandingTakedown>>,
 }
 
-/// Names that the states of a story share.
-mod names {
+/// Lists that the states of a story share.
+mod shared {
     use super::Arc;
-    use serde::{Deserialize as _, Deserializer, Serializer};
+    use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-    pub(super) fn serialize<S: Serializer>(names: &[String], serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_seq(names)
+    pub(super) fn serialize<T: Serialize, S: Serializer>(
+        list: &[T],
+        serializer: S,
+    ) -> Result<S::Ok, S::Error> {
+        serializer.collect_seq(list)
     }
 
-    pub(super) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Arc<[String]>, D::Error> {
-        Vec::deserialize(deserializer).map(Arc::from)
+    pub(super) fn deserialize<'de, T: Deserialize<'de>, D: Deserializer<'de>>(
+        from: D,
+    ) -> Result<Arc<[T]>, D::Error> {
+        Vec::deserialize(from).map(Arc::from)
     }
 }
 
@@ -88,32 +107,9 @@ pub(super) enum Repair {
     Erased,
 }
 
-/// The story types that a story does not come back from.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "UPPERCASE")]
-pub(super) enum End {
-    Killed,
-    Spiked,
-    Archived,
-}
-
-impl End {
-    pub(super) fn of(story_type: &str) -> Option<Self> {
-        match story_type {
-            "KILLED" => Some(Self::Killed),
-            "SPIKED" => Some(Self::Spiked),
-            "ARCHIVED" => Some(Self::Archived),
-            _ => None,
-        }
-    }
-
-    pub(super) const fn name(self) -> &'static str {
-        match self {
-            Self::Killed => "KILLED",
-            Self::Spiked => "SPIKED",
-            Self::Archived => "ARCHIVED",
-        }
-    }
+/// A snapshot's type, if a story does not come back from it.
+pub(super) fn end_of(snapshot: Snapshot<'_>) -> Option<StoryType> {
+    StoryType::parse(snapshot.story_type()?).filter(|it| it.is_terminal())
 }
 
 impl StoryState {
@@ -140,7 +136,7 @@ impl StoryState {
             updated_at: snapshot.updated_at().map(str::to_owned),
             members,
             assets: snapshot.assets(),
-            end: snapshot.story_type().and_then(End::of),
+            end: end_of(snapshot),
             story_type: snapshot.story_type().map(str::to_owned),
             correlation_id: self.correlation_id.clone(),
             decided: snapshot.reviews().decided,
@@ -150,6 +146,9 @@ impl StoryState {
             repair: None,
             epoch: self.epoch,
             kill_recipients: Vec::new(),
+            routes: Arc::clone(&self.routes),
+            lacks_routes: self.lacks_routes,
+            takedown: None,
         }
     }
 
@@ -166,6 +165,11 @@ impl StoryState {
     /// The last accepted snapshot's story type.
     pub fn story_type(&self) -> Option<&str> {
         self.story_type.as_deref()
+    }
+
+    /// That type, unless SOM 1.0 lacks it.
+    pub fn known_type(&self) -> Option<StoryType> {
+        StoryType::parse(self.story_type()?)
     }
 
     /// The last accepted snapshot's title, unless a release without titles has stored the state.
@@ -275,16 +279,13 @@ impl StoryState {
         let members: usize = self.members.iter().map(|name| name.len() + 3).sum();
         let digests = 32 * self.assets.len() + 22 * self.decided.len();
         let texts: usize = texts.into_iter().flatten().map(String::len).sum();
-        100 + members + digests + texts + self.title.as_deref().map_or(0, Title::weight)
+        let routes = self.routes.iter().chain(self.takedown.iter().map(|it| &it.route));
+        let routes: usize = routes.map(Route::weight).sum();
+        100 + members + digests + texts + routes + self.title.as_deref().map_or(0, Title::weight)
     }
 
     /// The correlation id of the story's first snapshot, in lower case.
     pub fn correlation_id(&self) -> &str {
         &self.correlation_id
     }
-}
-
-/// Whether a snapshot's story is killed, spiked or archived.
-pub fn has_ended(payload: Value<'_>) -> bool {
-    Snapshot(payload).story_type().and_then(End::of).is_some()
 }

@@ -429,7 +429,7 @@ fn the_state_is_small_and_readable_by_later_versions() {
         ("a", json!("AAAA")),
         ("a", json!("*")),
         ("r", json!("A")),
-        ("e", json!("ACTIVE")),
+        ("e", json!("ENDED")),
     ] {
         let mut state = stored.clone();
         state[name] = broken;

@@ -14,5 +14,6 @@ pub(crate) mod queue_control;
 pub(crate) mod queues;
 pub(crate) mod snapshots;
 pub(crate) mod stories;
+pub(crate) mod takedowns;
 pub(crate) mod topic;
 pub(crate) mod workspaces;

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use storybus_core::domain::archived::Position;
+use storybus_core::domain::blank_takedown::is_blank_takedown;
 use storybus_core::domain::delivery::QueueKey;
 use storybus_core::domain::job::Turn;
 use storybus_core::domain::kill_notice::is_kill_notice;
@@ -63,7 +64,7 @@ impl QueueControl for SqliteQueueControl {
         }
         let step = redeliver::Redeliver::new(queue, key, turn, mark, messages, place)?;
         // A takedown must also work while the disk is too full for publishes.
-        if kill.is_some() {
+        if kill.is_some() || messages.iter().all(|it| is_blank_takedown(&it.attributes)) {
             return self.inner.writer.call(move |tx| step.run(tx)).await;
         }
         self.inner.writer.grow(move |tx| step.run(tx)).await

@@ -13,6 +13,7 @@ use storybus_core::domain::kill_notice::is_kill_notice;
 use storybus_core::domain::record::StoryKey;
 use storybus_core::ports::snapshots::{SnapshotPart, SnapshotQuery};
 use storybus_core::ports::{Snapshots, StoreError};
+use storybus_protocol::StoryType;
 use storybus_protocol::id::WorkspaceId;
 
 use crate::error::{Damage, Failure};
@@ -187,13 +188,13 @@ pub(crate) fn is_last(tx: &Tx<'_>, id: i64, message: i64) -> Result<bool, Failur
 }
 
 /// The `story_type` of a row's snapshot. The ledger has it without a look into the compressed message.
-fn story_type(tx: &Tx<'_>, id: i64) -> Result<Option<String>, Failure> {
+fn story_type(tx: &Tx<'_>, id: i64) -> Result<Option<StoryType>, Failure> {
     let sql = "SELECT workspace, story FROM snapshot WHERE id = ?1";
     let Some(key) = tx.find(sql, [id], |row| Ok((row.get(0)?, row.get(1)?)))? else {
         return Ok(None);
     };
     let story = StoryRow::find(tx, key)?.and_then(|row| row.decode().ok());
-    Ok(story.and_then(|story| story.state.story_type().map(str::to_owned)))
+    Ok(story.and_then(|story| story.state.known_type()))
 }
 
 /// Removes expired snapshots and unused copies. It goes round both tables, and hurries where it finds
@@ -237,13 +238,13 @@ impl Expiry {
         let mut removed = 0;
         for (id, published_at, workspace) in &found {
             let workspace = tx.registry().workspace(workspace);
-            let has_expired = |story_type: Option<&str>| {
+            let has_expired = |story_type: Option<StoryType>| {
                 let kept = workspace
                     .as_ref()
                     .map(|it| it.snapshot_retention(archive, story_type));
                 published_at.plus(kept.unwrap_or_default()) <= tx.now()
             };
-            if has_expired(None) && has_expired(story_type(tx, *id)?.as_deref()) {
+            if has_expired(None) && has_expired(story_type(tx, *id)?) {
                 removed += tx.execute("DELETE FROM snapshot WHERE id = ?1", [id])?;
             }
         }

@@ -7,12 +7,13 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use storybus_core::domain::archived::{Archived, Head};
 use storybus_core::domain::kill_notice::is_kill_notice;
-use storybus_core::domain::message::Publication;
+use storybus_core::domain::message::{About, Attributes, Publication};
 use storybus_core::domain::record::{RecordState, Story, StoryKey};
 use storybus_core::domain::time::Millis;
 use storybus_core::ports::ledger::{NewRecord, Recorded};
 use storybus_core::ports::topic::{DEDUPLICATION, PublishError, PublishTransaction};
 use storybus_core::ports::{StoreError, Topic};
+use storybus_protocol::id::{CorrelationId, MessageId};
 
 use crate::error::Failure;
 use crate::inner::Inner;
@@ -89,11 +90,7 @@ impl PublishTransaction for SqliteTopic {
         new.record.published_at = Some(new.now);
         let publication = detached(publication);
         let workspace = self.inner.number(&publication.workspace).await?;
-        let encoded = new
-            .story
-            .as_ref()
-            .map(|moved| story::encode(&moved.state))
-            .transpose()?;
+        let encoded = story::EncodedMove::of(&new)?;
         // The writer needs only the encoded state.
         let recent = new.story.as_mut().zip(encoded.as_ref()).map(|(moved, encoded)| {
             let story = Story {
@@ -101,7 +98,7 @@ impl PublishTransaction for SqliteTopic {
                 head: publication.message_id,
                 version: moved.version,
             };
-            ((workspace, moved.key.digest), story, encoded.len())
+            ((workspace, moved.key.digest), story, encoded.state.len())
         });
         // A takedown must also work while the disk is too full for publishes.
         let needs_room = !is_kill_notice(&publication.attributes);
@@ -167,13 +164,22 @@ fn publish(
 
 /// Logs the message once, with the queues whose filters match. Returns its time.
 fn deliver(state: &mut State, workspace: i64, publication: Publication, routes: &[Route]) -> Millis {
-    let (seq, group) = (
-        state.status().next_position(),
-        *publication.correlation_id.as_bytes(),
-    );
-    let matching = routes
-        .iter()
-        .filter(|route| route.filter.matches(&publication.attributes));
+    let ids = (publication.message_id, publication.correlation_id);
+    let content = (publication.attributes, publication.about, publication.body);
+    log_message(state, workspace, ids, content, routes);
+    state.now()
+}
+
+/// Adds a message to the archive, and to the queues of those routes whose filters match. Returns its place.
+pub(crate) fn log_message(
+    state: &mut State,
+    workspace: i64,
+    (message_id, correlation_id): (MessageId, CorrelationId),
+    (attributes, about, body): (Attributes, About, Bytes),
+    routes: &[Route],
+) -> i64 {
+    let (seq, group) = (state.status().next_position(), *correlation_id.as_bytes());
+    let matching = routes.iter().filter(|route| route.filter.matches(&attributes));
     let queues: Vec<i64> = matching.map(|route| route.queue).collect();
     for queue in &queues {
         if let Some(window) = state.windows().get_mut(queue) {
@@ -183,21 +189,17 @@ fn deliver(state: &mut State, workspace: i64, publication: Publication, routes: 
     }
     let head = Head {
         position: rows::position(seq),
-        message_id: publication.message_id,
+        message_id,
         published_at: state.now(),
-        attributes: publication.attributes,
-        about: publication.about,
-    };
-    let archived = Archived {
-        head,
-        body: publication.body,
+        attributes,
+        about,
     };
     state.change(Change::Published(Arc::new(Message {
         workspace,
         seq,
-        archived,
+        archived: Archived { head, body },
         group,
         queues,
     })));
-    state.now()
+    seq
 }

@@ -25,6 +25,7 @@ const MIGRATIONS: &[&str] = &[
     include_str!("011_page_checksums.sql"),
     include_str!("012_write_guard.sql"),
     include_str!("013_last_phase.sql"),
+    include_str!("014_takedowns.sql"),
 ];
 
 /// Brings the database to this program's version.

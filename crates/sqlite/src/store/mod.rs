@@ -29,6 +29,7 @@ use crate::ports::queues::SqliteQueues;
 use crate::ports::queues::open::Round;
 use crate::ports::snapshots::SqliteSnapshots;
 use crate::ports::stories::SqliteStories;
+use crate::ports::takedowns::SqliteTakedowns;
 use crate::ports::topic::SqliteTopic;
 use crate::ports::workspaces::SqliteWorkspaces;
 use crate::status::StoreHealth;
@@ -87,6 +88,7 @@ impl Store {
             archive: Arc::new(self.archive()),
             stories: Arc::new(self.stories()),
             snapshots: Arc::new(self.snapshots()),
+            takedowns: Arc::new(SqliteTakedowns::new(Arc::clone(&self.inner))),
             eraser: Arc::new(self.eraser()),
             jobs: Arc::new(self.jobs()),
             activity: Arc::new(self.activity_log()),

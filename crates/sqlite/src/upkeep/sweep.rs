@@ -236,6 +236,7 @@ fn deleted_workspace(tx: &Tx<'_>) -> Result<bool, Failure> {
         ("archive_block", 8),
         ("message", 8),
         ("snapshot_copy", 8),
+        ("takedown", BUDGET),
         ("story", BUDGET),
         ("record", 4 * BUDGET),
         ("refusal", BUDGET),

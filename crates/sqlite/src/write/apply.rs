@@ -13,6 +13,7 @@ use crate::ports::archive::append::append;
 use crate::ports::archive::limits::ArchiveLimits;
 use crate::ports::ledger::record::{self, RecordRow};
 use crate::ports::queues::row::{self, DeadRow};
+use crate::ports::takedowns;
 use crate::write::batch::Batch;
 use crate::write::log::change::Message;
 use crate::write::log::mark;
@@ -24,6 +25,9 @@ pub(crate) fn apply(tx: &mut Tx<'_>, batch: &Batch, limits: ArchiveLimits) -> Re
     };
     records(tx, batch)?;
     stories(tx, batch)?;
+    for (key, opening) in &batch.takedowns {
+        takedowns::open(tx, *key, *opening)?;
+    }
     let mut workspaces: BTreeMap<i64, Vec<&Message>> = BTreeMap::new();
     for message in &batch.messages {
         workspaces.entry(message.workspace).or_default().push(message);

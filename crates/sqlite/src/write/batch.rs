@@ -9,6 +9,7 @@ use storybus_core::domain::time::Millis;
 use crate::ports::ledger::record::RecordRow;
 use crate::ports::ledger::story::StoryRow;
 use crate::ports::queues::row::{AttemptRow, Counters, DeadRow, Place, QueueRow};
+use crate::ports::takedowns::Opening;
 use crate::write::log::change::{Change, Key, Message};
 
 /// What a row of a queue weighs, in bytes of the log. It bounds how long a batch with many consumers takes to apply.
@@ -19,6 +20,7 @@ pub(crate) struct Batch {
     /// In the order of their first change, which becomes the order of their rows.
     pub(crate) records: IndexMap<Key, Option<RecordRow>>,
     pub(crate) stories: IndexMap<Key, Option<StoryRow>>,
+    pub(crate) takedowns: IndexMap<Key, Opening>,
     /// By position.
     pub(crate) messages: Vec<Arc<Message>>,
     pub(crate) queued: BTreeMap<Place, Option<QueueRow>>,
@@ -64,6 +66,11 @@ impl Batch {
             Change::Dead(place, row) => {
                 self.counters.entry(place.0).or_default().dead_lettered += 1;
                 self.dead.push((place, row));
+            }
+            Change::Takedown(key, mut opening) => {
+                let before = self.takedowns.get(&key).map_or(0, |it| it.unexamined);
+                opening.unexamined = opening.unexamined.max(before);
+                self.takedowns.insert(key, opening);
             }
             Change::Attempt(queue, name, row) => drop(self.attempts.insert((queue, name), row)),
         }

@@ -184,6 +184,7 @@ fn an_upgrade_serves_what_was_hidden_unless_a_replay_has_replaced_it() {
             .unwrap();
         place.store.close().await;
         let database = storybus_sqlite::open_database(&place.directory.path().join("bus.db")).unwrap();
+        database.execute_batch("DROP TABLE takedown").unwrap();
         database.pragma_update(None, "user_version", 11).unwrap();
         drop(database);
 

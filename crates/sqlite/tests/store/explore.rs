@@ -9,7 +9,7 @@ use storybus_testkit::executor::run;
 use storybus_testkit::faulty::Call;
 use storybus_testkit::simulation::jobs::{self, Ask, Budget, Scenario};
 use storybus_testkit::simulation::{
-    Explored, Limits, Message, Prologue, by_length, last_phase, sequence_over, wander_over,
+    Explored, Limits, Message, Prologue, by_length, last_phase, sequence_over, takedowns, wander_over,
 };
 use storybus_testkit::suite::{Engine, Factory};
 
@@ -110,6 +110,19 @@ fn jobs_leave_no_story_outdated() {
             "no job has left a story outdated"
         );
     }
+}
+
+#[test]
+fn a_takedown_arrives_or_is_reported() {
+    let schedule = |seed| {
+        run(async {
+            let clock = FakeClock::automatic();
+            let engine = SqliteFactory.engine(clock.clone()).await;
+            takedowns::check(engine.stores(), clock, true, seed, async || engine.settle().await).await
+        })
+    };
+    let met = Vec::from_iter((0..by_length(30, 1000, 10_000)).map(schedule));
+    assert!(met.iter().any(|it| it.blanks > 0) && met.iter().any(|it| it.reports > 0));
 }
 
 /// A redrive of all, one of chosen messages, a replay.

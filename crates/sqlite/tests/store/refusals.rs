@@ -72,7 +72,9 @@ fn a_flood_leaves_an_entry_for_a_hundred_stories_and_five_hundred_kills_or_spike
             .await
             .unwrap();
         let unfolded = endings.map(|ending| {
-            let own = all.iter().filter(|(_, it)| it.ending.as_deref() == ending);
+            let own = all
+                .iter()
+                .filter(|(_, it)| it.ending.map(storybus_protocol::StoryType::name) == ending);
             own.filter(|(_, it)| it.count() == 1).count()
         });
         assert_eq!(unfolded, [1_000 + 100, 0, 300, 200]);

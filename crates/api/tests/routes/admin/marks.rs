@@ -189,17 +189,20 @@ fn a_reset_dismisses_the_earlier_refusals_of_all_but_the_owner() {
     for delay in [0, 70, 400] {
         let mut it = Newsroom::new(delay);
         assert!(it.send(1, 1, json!({})) && it.send(2, 1, json!({})));
-        assert!(!it.send(1, 2, wrong(ending("KILLED"))));
+        assert!(!it.send(1, 2, wrong(ending("ARCHIVED"))));
         it.reset(2);
-        assert_eq!(it.mark(), "KILLED", "{delay}");
+        assert_eq!(it.mark(), "ARCHIVED", "{delay}");
         it.reset(1);
         assert_eq!(it.mark(), "", "{delay}");
         // On AWS this reset comes before the refusal's line.
-        assert!(!it.send(1, 2, wrong(ending("SPIKED"))));
+        assert!(!it.send(1, 2, wrong(ending("ARCHIVED"))));
         it.reset(1);
         assert_eq!(it.mark(), "", "{delay}");
+        // A reset takes no story down, so a refused takedown stays.
         assert!(!it.send(1, 2, wrong(ending("SPIKED"))));
+        it.reset(1);
         assert_eq!(it.mark(), "SPIKED", "{delay}");
+        it.dismiss(1);
         // The owner still has to send its kill after the reset that lets it in.
         assert!(!it.send(1, 1, wrong(ending("KILLED"))));
         it.reset(1);

@@ -17,6 +17,7 @@ mod races;
 mod roles;
 mod secrets;
 mod story_after_replay;
+mod takedowns;
 mod tenants;
 mod trace_reasons;
 mod views;

@@ -8,12 +8,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use storybus_core::domain::archived::{Archived, Position};
-use storybus_core::domain::connection::{PLANNED, Workspace};
+use storybus_core::domain::connection::Workspace;
 use storybus_core::domain::envelope::read_story_type;
 use storybus_core::domain::record::StoryKey;
 use storybus_core::domain::time::Millis;
 use storybus_core::ports::{StoreError, Stories as _};
 use storybus_json::Document;
+use storybus_protocol::StoryType;
 use storybus_protocol::id::WorkspaceId;
 
 use super::place::{Place, sixteen};
@@ -96,7 +97,7 @@ impl Retention {
         let of_type = |story_type| workspace.map_or(archive, |it| it.snapshot_retention(archive, story_type));
         Self {
             usual: of_type(None),
-            of_planned: of_type(Some(PLANNED)),
+            of_planned: of_type(Some(StoryType::Planned)),
         }
     }
 
@@ -110,7 +111,7 @@ impl Retention {
     pub(super) fn end_of(self, item: &Item) -> Result<Millis, StoreError> {
         let is_planned = || {
             let body = pack::unpack(item.bytes(BODY).unwrap_or_default());
-            body.is_ok_and(|body| read_story_type(&body).as_deref() == Some(PLANNED))
+            body.is_ok_and(|body| read_story_type(&body) == Some(StoryType::Planned))
         };
         let is_longer = self.of_planned != self.usual && is_planned();
         let retention = if is_longer { self.of_planned } else { self.usual };

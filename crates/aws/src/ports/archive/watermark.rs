@@ -36,6 +36,7 @@ use crate::clients::Aws;
 use crate::dynamodb::item::{Attributes as _, n, unreadable};
 use crate::dynamodb::keys;
 use crate::queue_age::QueueAge;
+use crate::settling::SKEW;
 
 /// The longest time for which the result of a check is reused. A job may ask several times a
 /// second.
@@ -61,13 +62,14 @@ fn by_age(known: Millis, ages: &mut [QueueAge], visibility: Duration, settle: Du
     // measured minute, so the metric counts it.
     let margin = (visibility * 2).saturating_sub(MINUTE);
     ages.sort_by_key(|it| it.minute);
+    // The watermark stays `settle` behind what the metric shows, but the next data point may join where the
+    // last has ended. Otherwise one failed invocation would leave a gap.
+    let mut checked = known;
     ages.iter().fold(known, |known, it| {
-        let (from, to) = (
-            it.minute.plus(MINUTE).minus(margin),
-            it.minute.minus(it.age).minus(settle),
-        );
-        if from < to && from <= known {
-            known.max(to)
+        let (from, left) = (it.minute.plus(MINUTE).minus(margin), it.minute.minus(it.age));
+        if from < left && from <= checked {
+            checked = checked.max(left.minus(SKEW.min(settle)));
+            known.max(left.minus(settle))
         } else {
             known
         }
@@ -370,5 +372,24 @@ mod tests {
         assert!(!known.answers(Millis(70_000), Millis(66_000), SETTLE));
         assert!(!known.answers(Millis(70_000), Millis(65_000), Duration::ZERO));
         assert!(!Known::default().answers(Millis(0), Millis(0), SETTLE));
+    }
+
+    /// The template's visibility timeout is as short as this allows, so that SQS still recognises a copy.
+    #[test]
+    fn one_failed_invocation_on_a_busy_queue_does_not_stop_it() {
+        let (visibility, retry_takes) = (Duration::from_secs(270), 20);
+        for entered in 600..660_i64 {
+            let left = entered + 270 + retry_takes;
+            let mut ages = Vec::from_iter((9..25_i64).map(|minute| {
+                let (start, end) = (minute * 60, minute * 60 + 60);
+                let age = if start < left { end.min(left) - entered } else { 0 };
+                QueueAge {
+                    minute: Millis(start * 1000),
+                    age: Duration::from_secs(age.max(0).cast_unsigned()),
+                }
+            }));
+            let until = by_age(Millis(480_000), &mut ages, visibility, MINUTE);
+            assert_eq!(until, Millis(23 * 60_000), "{entered}");
+        }
     }
 }

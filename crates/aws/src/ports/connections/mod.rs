@@ -176,7 +176,16 @@ impl DynamoConnections {
         connection: &Connection,
         audit: &AuditEntry,
     ) -> Result<(), RegistryError> {
-        self.apply(connection).await?;
+        // The archiver's copies can overtake SNS, so a change that leaves the subscription alone asks for none.
+        let wanted = in_force(connection);
+        let keeps_filter = matches!(
+            (&in_force(before).role, &wanted.role),
+            (Role::Consumer(before), Role::Consumer(wanted)) if before.filter == wanted.filter
+        );
+        match keeps_filter && self.aws.is_subscribed(connection).await.map_err(refused)? {
+            true => self.aws.change_resources(&wanted, false).await.map_err(refused)?,
+            false => self.apply(connection).await?,
+        }
         let (plan, late) = self.plan_update(before, connection, Some(pending), audit)?;
         self.write(plan).await?;
         self.let_go(connection, late).await;

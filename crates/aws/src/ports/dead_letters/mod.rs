@@ -35,7 +35,10 @@ use storybus_core::domain::dead_letter::{Cause, DeadLetter};
 use storybus_core::domain::delivery::QueueKey;
 use storybus_core::domain::job::Turn;
 use storybus_core::domain::message::About;
+use storybus_core::domain::open_takedown::TakedownDelivery;
+use storybus_core::domain::record::{Token, story_digest};
 use storybus_core::domain::time::Millis;
+use storybus_core::ops::takedowns::note_dead_takedown;
 use storybus_core::ports::audit::AuditEntry;
 use storybus_core::ports::dead_letters::{DeadLetterLimits, DeadLetterPage, Wanted};
 use storybus_core::ports::eraser::ErasureScope;
@@ -101,6 +104,7 @@ impl DynamoDeadLetters {
         if erasures.cover(&self.aws, letter.into(), now).await? {
             return Ok(());
         }
+        self.reopen_takedown(queue, letter).await?;
         let mut mark = keys::died(&queue.consumer, &letter.sqs_message_id);
         mark.insert("expires_at".to_owned(), n(item::kept_until(now)));
         let rejected_at = match letter.cause {
@@ -130,6 +134,27 @@ impl DynamoDeadLetters {
             .write_together(self.table(), token, actions)
             .await
             .map(|_| ())
+    }
+
+    /// Tells the round of takedowns of a dead kill. Any other message needs no call for this.
+    async fn reopen_takedown(&self, queue: &QueueKey, letter: &Letter) -> Result<(), StoreError> {
+        let delivery = TakedownDelivery {
+            message_id: letter.message_id,
+            redelivery: letter.redelivery.clone(),
+            after: letter.enqueued_at,
+            by: letter.enqueued_at,
+        };
+        let unique = format!("{}/{}", letter.sqs_message_id, self.clock.now().0);
+        let (stories, takedowns) = (self.aws.stories(), self.aws.takedowns());
+        let message = (&letter.attributes, &letter.body[..]);
+        note_dead_takedown(
+            (&stories, &takedowns),
+            queue,
+            message,
+            delivery,
+            Token(story_digest(&unique)),
+        )
+        .await
     }
 
     /// Whether a message of a consumer's queue has become a dead letter, even if it was redriven

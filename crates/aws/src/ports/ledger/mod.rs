@@ -28,6 +28,7 @@ use crate::Aws;
 use crate::dynamodb::item::{Item, unreadable};
 use crate::dynamodb::keys;
 use crate::dynamodb::writes::{Action, Check, Committed, client_token, of_reasons};
+use crate::ports::takedowns;
 
 /// [`Ledger`] on DynamoDB.
 #[derive(Clone)]
@@ -211,6 +212,8 @@ impl Ledger for DynamoLedger {
                     };
                     actions.push(record::unblocked(&head, new.now, new.window));
                 }
+                let opening = new.opens_takedown();
+                actions.extend(opening.map(|it| takedowns::open(&moved.key, moved.version, it)));
                 let number = place.to_be_bytes();
                 let parts: [&[u8]; 4] = [b"RECORD", &new.record.attempt.0, &moved.version.0, &number];
                 self.write_together(&parts, actions).await?

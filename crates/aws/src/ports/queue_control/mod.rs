@@ -5,6 +5,8 @@
 
 mod redeliver;
 
+pub(crate) use redeliver::send_blanks;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;

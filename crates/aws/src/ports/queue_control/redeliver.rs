@@ -12,12 +12,16 @@ use std::collections::HashSet;
 
 use aws_sdk_sqs::types::{MessageAttributeValue as Value, SendMessageBatchRequestEntry as Entry};
 use sha2::{Digest, Sha256};
+use storybus_core::domain::archived::Position;
+use storybus_core::domain::blank_takedown::BlankTakedown;
 use storybus_core::domain::delivery::QueueKey;
 use storybus_core::domain::job::Turn;
 use storybus_core::ports::StoreError;
 use storybus_core::ports::queue_control::{Redelivered, Redelivery};
+use storybus_protocol::id::WorkspaceId;
 
 use super::SqsQueueControl;
+use crate::Aws;
 use crate::arrived::REDELIVERY;
 use crate::call::Failed;
 use crate::dynamodb::item::unreadable;
@@ -41,59 +45,93 @@ impl SqsQueueControl {
     ) -> Result<Redelivered, StoreError> {
         let entries: Vec<Entry> = messages
             .iter()
-            .map(|message| entry(queue, turn, mark, message))
+            .map(|message| entry(&queue.workspace, &scope(turn, message), Some(mark), message))
             .collect::<Result<_, _>>()?;
-        let mut waiting: Vec<usize> = (0..entries.len()).collect();
-        while !waiting.is_empty() {
-            let batch = next(&waiting, messages);
-            let chosen: Vec<Entry> = batch
-                .iter()
-                .filter_map(|n| {
-                    entries.get(*n).cloned().map(|mut entry| {
-                        entry.id = n.to_string();
-                        entry
-                    })
-                })
-                .collect();
-            if !self.send(queue, chosen).await? {
-                self.has_never_been(queue).await?;
-                return Ok(Redelivered::NoQueue);
-            }
-            waiting.retain(|n| !batch.contains(n));
+        let name = self.aws.config().queue_name(&queue.consumer);
+        if !send_in_order(&self.aws, &name, messages, &entries).await? {
+            self.has_never_been(queue).await?;
+            return Ok(Redelivered::NoQueue);
         }
         Ok(Redelivered::Done)
     }
+}
 
-    /// Sends a batch, and retries it until SQS has accepted every entry. Returns `false` if the
-    /// queue does not exist.
-    async fn send(&self, queue: &QueueKey, entries: Vec<Entry>) -> Result<bool, StoreError> {
-        let url = self
-            .aws
-            .config()
-            .queue_url(&self.aws.config().queue_name(&queue.consumer));
-        self.aws
-            .caller
-            .write(|| async {
-                // A retry sends the whole batch again. SQS drops the entries that it already has,
-                // by their deduplication ids.
-                let send = self.aws.sqs.send_message_batch().queue_url(&url);
-                match send.set_entries(Some(entries.clone())).send().await {
-                    Ok(answer) => match answer.failed.first() {
-                        None => Ok(true),
-                        Some(entry) => Err(of_entry(entry)),
-                    },
-                    Err(error) => {
-                        let failed = Failed::from(error);
-                        if failed.is_absent() {
-                            Ok(false)
-                        } else {
-                            Err(failed)
-                        }
+/// Sends blank takedowns to the archive's queue, in the form in which a topic would.
+pub(crate) async fn send_blanks(
+    aws: &Aws,
+    workspace: &WorkspaceId,
+    blanks: &[BlankTakedown],
+) -> Result<(), StoreError> {
+    let messages = Vec::from_iter(blanks.iter().map(|blank| Redelivery {
+        position: Position(String::new()),
+        message_id: blank.message_id,
+        correlation_id: blank.correlation_id,
+        body: blank.body.clone(),
+        attributes: blank.attributes.clone(),
+    }));
+    let entries = messages
+        .iter()
+        .map(|it| entry(workspace, workspace.as_str(), None, it));
+    let entries: Vec<Entry> = entries.collect::<Result<_, _>>()?;
+    let queue = aws.config().archive_queue_name();
+    match send_in_order(aws, &queue, &messages, &entries).await? {
+        true => Ok(()),
+        false => Err(StoreError::QueueGone { queue }),
+    }
+}
+
+/// Sends the entry of each message. Returns `false` if the queue does not exist.
+async fn send_in_order(
+    aws: &Aws,
+    queue: &str,
+    messages: &[Redelivery],
+    entries: &[Entry],
+) -> Result<bool, StoreError> {
+    let url = aws.config().queue_url(queue);
+    let mut waiting: Vec<usize> = (0..entries.len()).collect();
+    while !waiting.is_empty() {
+        let batch = next(&waiting, messages);
+        let chosen: Vec<Entry> = batch
+            .iter()
+            .filter_map(|n| {
+                entries.get(*n).cloned().map(|mut entry| {
+                    entry.id = n.to_string();
+                    entry
+                })
+            })
+            .collect();
+        if !send(aws, &url, chosen).await? {
+            return Ok(false);
+        }
+        waiting.retain(|n| !batch.contains(n));
+    }
+    Ok(true)
+}
+
+/// Sends a batch, and retries it until SQS has accepted every entry. Returns `false` if the
+/// queue does not exist.
+async fn send(aws: &Aws, url: &str, entries: Vec<Entry>) -> Result<bool, StoreError> {
+    aws.caller
+        .write(|| async {
+            // A retry sends the whole batch again. SQS drops the entries that it already has,
+            // by their deduplication ids.
+            let send = aws.sqs.send_message_batch().queue_url(url);
+            match send.set_entries(Some(entries.clone())).send().await {
+                Ok(answer) => match answer.failed.first() {
+                    None => Ok(true),
+                    Some(entry) => Err(of_entry(entry)),
+                },
+                Err(error) => {
+                    let failed = Failed::from(error);
+                    if failed.is_absent() {
+                        Ok(false)
+                    } else {
+                        Err(failed)
                     }
                 }
-            })
-            .await
-    }
+            }
+        })
+        .await
 }
 
 /// Chooses the next batch: the first unsent message of each group, in order, up to the limits of a
@@ -118,23 +156,34 @@ fn next(waiting: &[usize], messages: &[Redelivery]) -> Vec<usize> {
     batch
 }
 
-fn entry(queue: &QueueKey, turn: &Turn, mark: &str, message: &Redelivery) -> Result<Entry, StoreError> {
+/// The first part of the deduplication id of a job's message.
+fn scope(turn: &Turn, message: &Redelivery) -> String {
+    let source = match turn.last_phase_step {
+        Some(step) => format!("{}/{step}", turn.job),
+        None => format!("{}\n{}", turn.job, message.position.0),
+    };
+    hex(&Sha256::digest(source)[..16])
+}
+
+fn entry(
+    workspace: &WorkspaceId,
+    scope: &str,
+    mark: Option<&str>,
+    message: &Redelivery,
+) -> Result<Entry, StoreError> {
     let text = |value: &str| {
         let value = Value::builder().data_type("String").string_value(value);
         value.build().map_err(unreadable)
     };
     let body = std::str::from_utf8(&message.body).map_err(unreadable)?;
-    let source = match turn.last_phase_step {
-        Some(step) => format!("{}/{step}", turn.job),
-        None => format!("{}\n{}", turn.job, message.position.0),
-    };
-    let digest: [u8; 32] = Sha256::digest(source).into();
     let mut entry = Entry::builder()
         .id("-")
         .message_body(body)
-        .message_group_id(format!("{}.{}", queue.workspace, message.correlation_id))
-        .message_deduplication_id(format!("{}.{}", hex(&digest[..16]), message.message_id))
-        .message_attributes(REDELIVERY, text(mark)?);
+        .message_group_id(format!("{workspace}.{}", message.correlation_id))
+        .message_deduplication_id(format!("{scope}.{}", message.message_id));
+    if let Some(mark) = mark {
+        entry = entry.message_attributes(REDELIVERY, text(mark)?);
+    }
     // Encode the attributes as for SNS, so that a consumer that reads its queue directly sees the
     // same values as in a normal delivery.
     let attributes = message.attributes.leaving_room_for_redelivery();

@@ -21,6 +21,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use storybus_core::domain::archived::Archived;
+use storybus_core::domain::blank_takedown::is_blank_takedown;
 use storybus_core::domain::connection::Consumer;
 use storybus_core::domain::dead_letter::Cause;
 use storybus_core::domain::delivery::{Delivery, QueueKey, Settled};
@@ -85,6 +86,11 @@ impl SqsQueues {
                         .put(queue, &rejected_letter(handle, body, attributes, reason))
                         .await?;
                     buried.push(handle.clone());
+                }
+                // No filter passes a blank takedown. A deferred rejection takes the message from the queue itself.
+                Some((_, attributes)) if is_blank_takedown(&attributes) => {
+                    letters.defer_rejection(&queue.consumer, id, reason).await?;
+                    deferred.push(handle.clone());
                 }
                 None if !self.may_be_on_its_way(handle) => {
                     letters.defer_rejection(&queue.consumer, id, reason).await?;

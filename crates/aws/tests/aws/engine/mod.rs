@@ -176,6 +176,7 @@ impl Engine for AwsEngine {
                 filing: self.filing.clone(),
             }),
             snapshots: archive.clone(),
+            takedowns: Arc::new(aws.takedowns()),
             eraser: archive.clone(),
             archive: Arc::new(Filed {
                 archive,

@@ -367,6 +367,10 @@ fn messages_and_jobs(calls: &mut Calls, operator: &Operator, bus: &Bus) {
     assert_eq!(last.as_ref(), Some(&envelopes[1]));
     calls.run("story_hand_over", operator.hand_over_story(w, STORY, p));
     calls.run("story_dismiss_refusals", operator.dismiss_refusals(w, STORY));
+    calls.run(
+        "takedowns_dismiss",
+        operator.dismiss_takedowns(w, c, &Default::default()),
+    );
     calls.run("story_reset", operator.reset_story(w, STORY));
     assert!(
         calls

@@ -14,12 +14,14 @@ use bytes::Bytes;
 use serde_json::Value;
 use storybus_core::domain::activity::RefusedPublish;
 use storybus_core::domain::archived::Head;
+use storybus_core::domain::bare_snapshot::SYSTEM;
+use storybus_core::domain::blank_takedown::is_blank_takedown;
 use storybus_core::domain::envelope::read_payload;
-use storybus_core::domain::kill_notice::{SYSTEM, is_kill_notice};
+use storybus_core::domain::kill_notice::is_kill_notice;
 use storybus_core::domain::refusal::{Refusal, RefusalKind};
 use storybus_core::domain::time::Millis;
 use storybus_inspect::history::{Activity, ActivityQuery, StoryEvent, StoryHistory};
-use storybus_protocol::admin::{RefusedSnapshot, StoryStatus, WITHOUT_RETRY_NOTE};
+use storybus_protocol::admin::{MissingTakedown, RefusedSnapshot, StoryStatus, WITHOUT_RETRY_NOTE};
 use storybus_protocol::id::{ConnectionId, MessageId};
 use storybus_protocol::rights::{ReadStory, ViewActivity, ViewWorkspace};
 use storybus_protocol::rule;
@@ -75,6 +77,8 @@ struct Story<'a> {
     last: Option<&'a Head>,
     present: Option<Present>,
     refused_snapshot: Option<&'a RefusedSnapshot>,
+    /// Each with its consumer's name.
+    missing_takedowns: Vec<(&'a str, &'a MissingTakedown)>,
     /// The last snapshot, if its publish was interrupted. Only the first page has it.
     interrupted: Option<MessageId>,
     /// Who must send that again.
@@ -108,13 +112,14 @@ impl Story<'_> {
 pub(super) fn label(head: &Head) -> String {
     match &head.about.sequence_number {
         Some(number) if head.attributes.is_snapshot() => format!("Snapshot {}", text::cut(number, 20)),
+        _ if is_blank_takedown(&head.attributes) => "Blank takedown".to_owned(),
         _ => events::title(&head.attributes.message_type),
     }
 }
 
 /// The system that sent a message. A kill has the source of its story only for filters.
 fn sender(head: &Head) -> &str {
-    if is_kill_notice(&head.attributes) {
+    if is_kill_notice(&head.attributes) || is_blank_takedown(&head.attributes) {
         SYSTEM
     } else {
         &head.attributes.system_id
@@ -133,6 +138,10 @@ impl<'a> Entry<'a> {
         let headline = words::text_at(own, "/headline").map(|it| text::cut(it, 200));
         if is_kill_notice(&head.attributes) {
             sentence.push(("The story was erased. This snapshot kills it".to_owned(), None));
+        } else if is_blank_takedown(&head.attributes) {
+            let what =
+                "The bus sent this, without text, to consumers that could not get the story's takedown";
+            sentence.push((what.to_owned(), None));
         } else if !head.attributes.is_snapshot() {
             if !own.is_null() {
                 sentence = cast.sentence(&head.attributes.message_type, own);
@@ -260,6 +269,13 @@ pub(crate) async fn show(v: &Visit) -> Answer {
             last: last.as_ref().map(|last| &last.head),
             present,
             refused_snapshot: status.refused_snapshot.as_ref(),
+            missing_takedowns: Vec::from_iter(status.missing_takedowns.iter().filter_map(|missing| {
+                let holder = status
+                    .consumers
+                    .iter()
+                    .find(|it| it.client_id == missing.client_id)?;
+                Some((holder.name.as_str(), missing))
+            })),
             interrupted: status.interrupted_snapshot,
             interrupted_producer: status.interrupted_producer_id.as_ref(),
             reach,

@@ -13,7 +13,8 @@ use crate::domain::connection::{Connection, Role};
 use crate::domain::delivery::QueueKey;
 use crate::domain::job::{Erasure, ErasureStage, Job, Work};
 use crate::domain::kill_notice::{KillNotice, is_kill_notice, kill_notice_id};
-use crate::domain::record::{Story, StoryKey};
+use crate::domain::open_takedown::TakedownDelivery;
+use crate::domain::record::{Story, StoryKey, story_digest};
 use crate::domain::time::{Millis, ceil_millis};
 use crate::ports::StoreError;
 use crate::ports::ledger::Written;
@@ -110,6 +111,8 @@ impl Bus {
         reached.retain(took);
         let is_reached = |id: &mut ConnectionId| reached.iter().any(|client| client.id == *id);
         let reached: Vec<_> = erasure.recipients.extract_if(.., is_reached).collect();
+        let delivery = self.delivery_by_topic(notice.message_id, times[0], now);
+        self.note_erasure_deliveries(key, &reached, delivery).await?;
         if erasure.stage == ErasureStage::Notify {
             erasure.told.extend(reached);
         }
@@ -162,6 +165,7 @@ impl Bus {
         // Released clients accept only `replay:` and `redrive:`.
         let mark = format!("replay:{}", job.id);
         let count = erasure.recipients.len().min(CONSUMERS_PER_STEP);
+        let mut reached = Vec::new();
         for consumer in Vec::from_iter(erasure.recipients.drain(..count)) {
             let queue = QueueKey {
                 workspace: job.workspace.clone(),
@@ -172,10 +176,24 @@ impl Bus {
                 continue;
             }
             match self.append_to_queue(&queue, job, &mark, &message).await? {
-                Redelivered::Done if is_first => erasure.told.push(queue.consumer),
-                Redelivered::Done | Redelivered::NoQueue => {}
+                Redelivered::Done => reached.push(queue.consumer),
+                Redelivered::NoQueue => {}
                 Redelivered::Overtaken => return Ok(Redelivered::Overtaken),
             }
+        }
+        let story = StoryKey {
+            workspace: job.workspace.clone(),
+            digest: story_digest(&erasure.story_id),
+        };
+        let delivery = TakedownDelivery {
+            message_id: message[0].message_id,
+            redelivery: Some(mark),
+            after: job.created_at,
+            by: self.ports.clock.now(),
+        };
+        self.note_erasure_deliveries(&story, &reached, delivery).await?;
+        if is_first {
+            erasure.told.extend(reached);
         }
         Ok(Redelivered::Done)
     }

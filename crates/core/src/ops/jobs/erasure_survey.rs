@@ -6,6 +6,7 @@ use std::time::Duration;
 use storybus_protocol::admin::ErasurePreview;
 use storybus_protocol::id::CorrelationId;
 use storybus_protocol::rights::EraseStory;
+use storybus_som::story::Route;
 
 use crate::Bus;
 use crate::domain::archived::Order;
@@ -15,17 +16,20 @@ use crate::domain::kill_notice::is_kill_notice;
 use crate::domain::message::Attributes;
 use crate::domain::record::StoryKey;
 use crate::domain::refusal::Refusal;
+use crate::domain::time::Millis;
 use crate::ops::refused_by_store;
 use crate::ops::rights::{Principal, WorkspaceHandle};
 use crate::ops::scan::Scan;
 use crate::ops::story::{story_key, story_not_found};
 use crate::ports::StoreError;
 use crate::ports::archive::HeadQuery;
+use crate::ports::snapshots::unless_damaged;
 use crate::ports::stories::NamedStory;
 
 const MAX_MESSAGES: usize = 100_000;
 const MESSAGES_PER_READ: usize = 2000;
 const MAX_CORRELATIONS: usize = 100;
+const ROUTES_TIME: Duration = Duration::from_secs(2);
 const PREVIEW_TIME: Duration = Duration::from_millis(200);
 
 /// A summary of a story's archived messages.
@@ -118,6 +122,21 @@ impl Bus {
         (survey.is_known() || workspace.open_restore().is_some())
             .then_some(survey)
             .ok_or_else(story_not_found)
+    }
+
+    /// The routes of the story's archived snapshots, and of its stored last one.
+    pub(crate) async fn archived_routes(&self, key: &StoryKey) -> Result<Vec<Route>, StoreError> {
+        let survey = self.survey_story(key, ROUTES_TIME).await?;
+        let since = survey.story.and_then(|it| it.begun_at).unwrap_or(Millis(0));
+        let last = unless_damaged(self.ports.snapshots.get(key).await)?.map(|last| last.head.attributes);
+        let snapshots = survey
+            .routes
+            .into_values()
+            .chain(last)
+            .filter(|it| !is_kill_notice(it));
+        Ok(snapshots
+            .map(|it| Route::new(&it.topic, &it.system_id, since))
+            .collect())
     }
 
     /// Reads the story's messages, the newest first, for about this time.

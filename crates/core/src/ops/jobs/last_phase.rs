@@ -3,8 +3,9 @@
 //!
 //! 1. After each delivery the job reads the ledger. If the story's head is the delivered snapshot, any newer one is
 //!    recorded later, and so arrives later. Otherwise the story is *doubtful*, and the job saves it.
-//! 2. The last phase waits until the archive has all that was published before that delivery. A story is in order if
-//!    the consumer got its [newest snapshot](crate::ops::newest_snapshots) last, from the job or from the topic.
+//! 2. The last phase waits until the archive has all that was published before that delivery, unless the ledger
+//!    confirms the story's stored snapshot. A story is in order if the consumer got [what it needs](super::needed)
+//!    last, from the job or from the topic.
 //!    Otherwise it is *due*. The job saves that before it delivers, so a crash cannot hide the delivery.
 //! 3. The next step delivers the newest snapshots of the due stories, and checks them as in 1.
 //!
@@ -12,20 +13,22 @@
 //! on afterwards. In the middle of a period, a story's newest snapshot is usually still to come. So the replay of a
 //! period drops its list instead, and [reads the period again](super::second_reading) at its end.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use futures::future::join_all;
+use bytes::Bytes;
 
 use super::progress::{Progress, STEP_BYTES, StepFailed, count, failed, from_archive};
 use super::touched::{Touched, story_of};
 use crate::bus::Bus;
 use crate::domain::archived::{Archived, Head};
+use crate::domain::blank_takedown::BlankTakedown;
 use crate::domain::connection::Connection;
 use crate::domain::job::{Doubtful, Ending, Job, LastPhase, SecondReading, Work};
 use crate::domain::record::StoryKey;
 use crate::domain::time::Millis;
-use crate::ports::StoreError;
-use crate::ports::queue_control::MAX_REDELIVERIES;
+use crate::ops::story::READS_AT_ONCE;
+use crate::ports::queue_control::{MAX_REDELIVERIES, Redelivery};
 
 /// How far the clocks of two hosts may differ (docs/guarantees.md).
 pub(super) const SKEW: Duration = Duration::from_secs(5);
@@ -38,7 +41,7 @@ pub(super) const AT_ONCE: usize = 8;
 
 impl LastPhase {
     /// Whether the job's next step belongs to this phase.
-    pub(super) fn has_turn(&self) -> bool {
+    pub(crate) fn has_turn(&self) -> bool {
         self.ending.is_some()
             || self.doubtful.len() > MAX_DOUBTFUL
             || self.doubtful.iter().any(|it| it.is_due)
@@ -125,37 +128,77 @@ impl Bus {
         consumer: &Connection,
         mut phase: LastPhase,
     ) -> Result<Progress, StepFailed> {
-        let (mut progress, mut due) = (Progress::default(), Vec::new());
-        let oldest = &phase.doubtful[..STORIES_PER_STEP.min(phase.doubtful.len())];
-        let until = oldest.iter().map(|it| it.at).max().unwrap_or(job.created_at);
-        if !self
+        let mut progress = Progress::default();
+        let oldest = phase.doubtful.iter().take(STORIES_PER_STEP);
+        let until = oldest.map(|it| it.at).max().unwrap_or(job.created_at);
+        let is_complete = self
             .has_snapshots_until(job, self.allowing_for_skew(until))
-            .await?
-        {
-            return Ok(progress);
-        }
-        for stories in oldest.chunks(AT_ONCE) {
+            .await?;
+        let candidates = match is_complete {
+            true => phase.doubtful.iter().take(STORIES_PER_STEP).cloned().collect(),
+            false => self.with_stored_head(job, &phase.doubtful).await?,
+        };
+        let mut decided = BTreeMap::new();
+        for stories in candidates.chunks(AT_ONCE) {
             let needed = self
                 .needed_snapshots(job, consumer, stories, &mut progress)
                 .await?;
-            for (doubtful, needed) in stories.iter().zip(needed) {
+            for (doubtful, needed) in stories
+                .iter()
+                .zip(needed)
+                .filter(|(_, it)| is_complete || it.is_certain)
+            {
                 let came_later = |it: &Archived| {
                     it.head.published_at > self.allowing_for_skew(doubtful.at)
                         && self.was_routed_to(consumer, &it.head)
                 };
                 let is_missing =
                     |it: &Archived| Some(it.head.message_id) != doubtful.delivered && !came_later(it);
-                if needed.iter().any(is_missing) {
-                    due.push(Doubtful {
-                        is_due: true,
-                        ..doubtful.clone()
-                    });
-                }
+                let lacks_blank = needed
+                    .blank
+                    .is_some_and(|it| Some(it.message_id) != doubtful.delivered);
+                decided.insert(
+                    doubtful.story,
+                    lacks_blank || needed.snapshots.iter().any(is_missing),
+                );
+            }
+            if decided.len() >= STORIES_PER_STEP {
+                break;
             }
         }
-        phase.doubtful.splice(..oldest.len(), due);
+        phase.doubtful.retain_mut(|it| {
+            it.is_due = decided.get(&it.story) == Some(&true);
+            it.is_due || !decided.contains_key(&it.story)
+        });
         progress.last_phase = Some(phase);
         Ok(progress)
+    }
+
+    /// The stories whose last stored snapshot is the ledger's head. They need not wait for the archive.
+    async fn with_stored_head(&self, job: &Job, stories: &[Doubtful]) -> Result<Vec<Doubtful>, StepFailed> {
+        let mut found = Vec::new();
+        for stories in stories.chunks(READS_AT_ONCE) {
+            let keys = Vec::from_iter(stories.iter().map(|it| StoryKey {
+                workspace: job.workspace.clone(),
+                digest: it.story,
+            }));
+            let stored = self.ports.snapshots.message_ids(&keys).await;
+            let stored = stored.map_err(failed("snapshots.message_ids"))?;
+            let heads = self.ports.stories.heads(&keys).await;
+            let heads = heads.map_err(failed("stories.heads"))?;
+            let is_head = stored
+                .into_iter()
+                .zip(heads)
+                .map(|(it, head)| it.is_some() && it == head);
+            found.extend(
+                stories
+                    .iter()
+                    .zip(is_head)
+                    .filter(|(_, is)| *is)
+                    .map(|(it, _)| it.clone()),
+            );
+        }
+        Ok(found)
     }
 
     async fn deliver_due(
@@ -164,59 +207,66 @@ impl Bus {
         consumer: &Connection,
         mut phase: LastPhase,
     ) -> Result<Option<Progress>, StepFailed> {
-        let (mut progress, mut snapshots) = (Progress::default(), Vec::<Archived>::new());
-        while snapshots.len() + 2 * AT_ONCE <= MAX_REDELIVERIES
-            && snapshots.iter().map(|it| it.body.len()).sum::<usize>() < STEP_BYTES
+        let (mut progress, mut snapshots, mut blanks) =
+            (Progress::default(), Vec::<Archived>::new(), Vec::new());
+        let mut bytes = 0;
+        while snapshots.len() + blanks.len() + 2 * AT_ONCE <= MAX_REDELIVERIES
+            && bytes < STEP_BYTES
             && let due @ [_, ..] =
                 &Vec::from_iter(phase.doubtful.extract_if(.., |it| it.is_due).take(AT_ONCE))[..]
         {
             for mut needed in self.needed_snapshots(job, consumer, due, &mut progress).await? {
                 // A kill that the job has delivered last lacks only its archiving.
-                if let [kill, _] = &needed[..]
+                if let [kill, _] = &needed.snapshots[..]
                     && due.iter().any(|it| it.delivered == Some(kill.head.message_id))
                 {
-                    needed.remove(0);
+                    needed.snapshots.remove(0);
                 }
-                snapshots.extend(needed);
+                let bodies = needed.snapshots.iter().map(|it| &it.body);
+                bytes += bodies
+                    .chain(needed.blank.iter().map(|it| &it.body))
+                    .map(Bytes::len)
+                    .sum::<usize>();
+                snapshots.extend(needed.snapshots);
+                blanks.extend(needed.blank);
             }
         }
         for snapshot in &snapshots {
             progress.touched.delivered_message(&snapshot.head);
         }
-        phase.delivered += count(snapshots.len());
-        progress.last_phase = Some(phase);
-        let messages = snapshots
+        for blank in &blanks {
+            progress.touched.delivered_blank(blank);
+        }
+        let mut messages: Vec<_> = snapshots
             .into_iter()
             .map(from_archive)
             .collect::<Result<_, _>>()?;
+        messages.extend(self.archive_blanks(job, blanks).await?);
+        phase.delivered += count(messages.len());
+        progress.last_phase = Some(phase);
         self.redeliver(job, messages, progress).await
     }
 
-    /// What each story needs. A damaged snapshot must not stop the other stories, so it only fails the job at its end.
-    pub(super) async fn needed_snapshots(
+    async fn archive_blanks(
         &self,
         job: &Job,
-        consumer: &Connection,
-        stories: &[Doubtful],
-        progress: &mut Progress,
-    ) -> Result<Vec<Vec<Archived>>, StepFailed> {
-        let reads = stories.iter().map(|doubtful| async move {
-            let story = StoryKey {
-                workspace: job.workspace.clone(),
-                digest: doubtful.story,
-            };
-            self.newest_snapshots(consumer, &story, doubtful.delivered).await
+        blanks: Vec<BlankTakedown>,
+    ) -> Result<Vec<Redelivery>, StepFailed> {
+        if blanks.is_empty() {
+            return Ok(Vec::new());
+        }
+        let positions = self.ports.takedowns.archive(&job.workspace, &blanks).await;
+        let archived = blanks
+            .into_iter()
+            .zip(positions.map_err(failed("takedowns.archive"))?);
+        let messages = archived.map(|(blank, position)| Redelivery {
+            position,
+            message_id: blank.message_id,
+            correlation_id: blank.correlation_id,
+            body: blank.body,
+            attributes: blank.attributes,
         });
-        let needed = join_all(reads).await.into_iter().map(|read| match read {
-            Ok(newest) => Ok(newest.needed()),
-            Err(error @ StoreError::Internal { .. }) => {
-                tracing::warn!(job_id = %job.id, %error, "cannot read a story's newest snapshot, so it stays outdated");
-                progress.has_gap = true;
-                Ok(Vec::new())
-            }
-            Err(error) => Err(failed("snapshots.get")(error)),
-        });
-        needed.collect()
+        Ok(messages.collect())
     }
 
     pub(super) async fn has_snapshots_until(&self, job: &Job, time: Millis) -> Result<bool, StepFailed> {

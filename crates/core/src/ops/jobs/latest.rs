@@ -7,9 +7,9 @@
 //! that [lags](crate::ports::Snapshots::lags), the job starts when the store has everything that was published
 //! before the job, and [its last phase](super::last_phase) repairs what it has delivered too late.
 
-use storybus_json::Document;
-use storybus_protocol::id::ConnectionId;
-use storybus_som::story::has_ended;
+use futures::future::try_join_all;
+use storybus_protocol::StoryType;
+use storybus_protocol::id::{ConnectionId, MessageId};
 
 use super::last_phase::{AT_ONCE, SKEW};
 use super::progress::{Progress, STEP_BYTES, StepFailed, count, failed, from_archive};
@@ -17,10 +17,12 @@ use super::touched::story_of;
 use crate::bus::Bus;
 use crate::domain::archived::{Archived, Selection};
 use crate::domain::connection::{Connection, Workspace};
-use crate::domain::envelope::is_archiving;
+use crate::domain::envelope::{is_archiving, read_story_type};
 use crate::domain::filter::Filter;
 use crate::domain::job::{Doubtful, Job, JobState, Latest, Walk, Work};
+use crate::domain::record::StoryKey;
 use crate::domain::time::Millis;
+use crate::ops::takedowns::TakenDown;
 use crate::ports::StoreError;
 use crate::ports::queue_control::MAX_REDELIVERIES;
 use crate::ports::snapshots::SnapshotQuery;
@@ -77,21 +79,21 @@ impl<'a> WantedSnapshots<'a> {
 
     fn selects(&self, bus: &Bus, snapshot: &Archived) -> bool {
         let head = &snapshot.head;
-        let is_ended = || {
-            let document = Document::parse(&snapshot.body);
-            document.is_ok_and(|document| document.root().get("payload").is_some_and(has_ended))
-        };
         let is_wanted = match bus.ports.capabilities.snapshots_lag {
             // It came live. (On an engine that lags, a step that was not saved may have delivered its
             // predecessor behind it. So there it is delivered, even if it ends the story.)
             false if head.published_at > self.began => false,
             true if head.published_at.plus(SKEW) >= self.began => true,
-            _ => !(self.latest.skip_ended && is_ended()),
+            _ => !(self.latest.skip_ended && is_terminal(snapshot)),
         };
         is_wanted
             && bus.keeps_snapshot(self.workspace, snapshot)
             && self.selection.matches(&head.attributes, &head.about)
     }
+}
+
+fn is_terminal(snapshot: &Archived) -> bool {
+    read_story_type(&snapshot.body).is_some_and(StoryType::is_terminal)
 }
 
 impl Bus {
@@ -111,7 +113,10 @@ impl Bus {
             Walk::All => self.has_snapshots_until(job, job.created_at).await?,
         };
         let mut snapshots = match may_walk {
-            true => self.walk_on(job, filter, &mut next, &mut progress).await?,
+            true => {
+                self.walk_on(job, (consumer, filter), &mut next, &mut progress)
+                    .await?
+            }
             false => Vec::new(),
         };
         if job.cancel_requested {
@@ -164,17 +169,63 @@ impl Bus {
             let needed = self
                 .needed_snapshots(job, consumer, stories, &mut Progress::default())
                 .await?;
-            let with_kill = stories.iter().zip(needed).filter(|(_, needed)| needed.len() > 1);
+            let with_kill = stories
+                .iter()
+                .zip(needed)
+                .filter(|(_, needed)| needed.snapshots.len() > 1);
             hidden.extend(with_kill.map(|(doubtful, _)| doubtful.story));
         }
         Ok(hidden)
+    }
+
+    /// The stories of a part of the walk that end with a blank takedown, each with the snapshot that the walk
+    /// delivers. The filter has left out their last snapshot, or a takedown after it was never published.
+    async fn needing_blanks(
+        &self,
+        job: &Job,
+        consumer: &Connection,
+        wanted: &[Archived],
+        left_out: Vec<[u8; 16]>,
+    ) -> Result<Vec<([u8; 16], Option<MessageId>)>, StoreError> {
+        let mut stories = Vec::from_iter(left_out.into_iter().map(|story| (story, None)));
+        // On an engine that lags, the last phase compares each delivery with the ledger anyway.
+        if !self.ports.capabilities.snapshots_lag {
+            let wanted = wanted
+                .iter()
+                .filter_map(|it| Some((story_of(&it.head)?, Some(it.head.message_id))));
+            let digests = wanted.clone().map(|(story, _)| story).collect();
+            let wanted = Vec::from_iter(wanted);
+            let heads = self.story_heads(&job.workspace, digests).await?;
+            stories.extend(
+                wanted
+                    .into_iter()
+                    .filter(|(story, id)| heads.get(story) != id.as_ref()),
+            );
+        }
+        let mut found = Vec::new();
+        for stories in stories.chunks(AT_ONCE) {
+            let checks = stories.iter().map(|&(digest, delivered)| async move {
+                let key = StoryKey {
+                    workspace: job.workspace.clone(),
+                    digest,
+                };
+                let Some(story) = TakenDown::read(&*self.ports.stories, &key).await? else {
+                    return Ok::<_, StoreError>(None);
+                };
+                let doubtful = Doubtful::new(digest, delivered, job.created_at);
+                let blank = self.blank_for(job, consumer, &doubtful, &story).await?;
+                Ok(blank.map(|_| (digest, delivered)))
+            });
+            found.extend(try_join_all(Vec::from_iter(checks)).await?.into_iter().flatten());
+        }
+        Ok(found)
     }
 
     /// Reads the next part of the walk, and returns what is to be delivered of it.
     async fn walk_on(
         &self,
         job: &Job,
-        filter: &Filter,
+        (consumer, filter): (&Connection, &Filter),
         latest: &mut Latest,
         progress: &mut Progress,
     ) -> Result<Vec<Archived>, StepFailed> {
@@ -189,10 +240,26 @@ impl Bus {
         let last = part.snapshots.last().map(|last| last.head.position.clone());
         progress.scanned = count(part.snapshots.len());
         progress.has_gap = part.has_gap;
-        let mut snapshots = Vec::new();
+        let (mut snapshots, mut left_out) = (Vec::new(), Vec::new());
         for snapshot in part.snapshots {
             if wanted.has(self, &snapshot).await.map_err(failed("stories.get"))? {
                 snapshots.push(snapshot);
+            } else if wanted.selects(self, &snapshot) && is_terminal(&snapshot) {
+                left_out.extend(story_of(&snapshot.head));
+            }
+        }
+        let blanks = self.needing_blanks(job, consumer, &snapshots, left_out).await;
+        progress
+            .touched
+            .0
+            .extend(blanks.map_err(failed("takedowns.get"))?);
+        let takes_lost = !latest.skip_ended && latest.correlation_ids.is_empty() && !job.cancel_requested;
+        if let Some(queue) = job.queue().filter(|_| last.is_none() && takes_lost) {
+            let lost = self
+                .assign_lost_takedowns(job, &queue, &wanted.selection.stories)
+                .await;
+            for story in lost.map_err(failed("takedowns.write"))? {
+                progress.touched.unknown(story);
             }
         }
         latest.permille = latest.permille.max(part.permille);

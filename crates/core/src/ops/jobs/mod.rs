@@ -13,6 +13,8 @@ mod last_phase;
 mod latest;
 mod listing;
 mod manage;
+mod met_stories;
+mod needed;
 mod preview;
 mod progress;
 mod purge;
@@ -30,13 +32,16 @@ use storybus_protocol::rule;
 use super::admin::Actor;
 use super::refused_by_store;
 use crate::bus::Bus;
-use crate::domain::job::{Job, JobState, LastPhase, Work};
+use crate::domain::delivery::QueueKey;
+use crate::domain::job::{Doubtful, Ending, Job, JobState, LastPhase, Latest, Walk, Work};
+use crate::domain::record::{StoryKey, story_digest};
 use crate::domain::refusal::{Refusal, RefusalKind};
 use crate::domain::time::Millis;
-use crate::ports::BusEvent;
 use crate::ports::ledger::Written;
+use crate::ports::{BusEvent, StoreError};
 
 pub use listing::{ArchivePage, check_listing};
+pub(crate) use met_stories::MetStories;
 pub use preview::ReplayPreview;
 pub use progress::{StepFailed, Stepped};
 pub use redrive::{DeadLetterSelection, MAX_MESSAGE_IDS, check_redrive};
@@ -56,6 +61,44 @@ fn not_found() -> Refusal {
         rule::JOB_NOT_FOUND,
         "there is no such job in this workspace, or it ended more than 30 days ago",
     )
+}
+
+fn new_job(
+    id: JobId,
+    actor: &Actor,
+    (workspace, consumer): (WorkspaceId, Option<ConnectionId>),
+    work: Work,
+    now: Millis,
+) -> Job {
+    let unmet = match &work {
+        Work::Redrive { message_ids, .. } => message_ids.clone().unwrap_or_default(),
+        Work::Replay { chosen, .. } => chosen.iter().flat_map(|it| it.message_ids.clone()).collect(),
+        Work::Latest(_) | Work::Erasure(_) => Vec::new(),
+    };
+    Job {
+        id,
+        workspace,
+        consumer,
+        work,
+        created_by: actor.name().to_owned(),
+        created_at: now,
+        started_at: None,
+        finished_at: None,
+        state: JobState::Queued,
+        error: None,
+        cancel_requested: false,
+        scanned: 0,
+        moved: 0,
+        total: None,
+        position: None,
+        position_at: None,
+        steps: 0,
+        unremoved: Vec::new(),
+        exhausted: false,
+        unmet,
+        last_phase: LastPhase::default(),
+        version: 1,
+    }
 }
 
 impl Bus {
@@ -87,6 +130,55 @@ impl Bus {
         Ok(jobs)
     }
 
+    /// The unfinished jobs that the bus has not started itself. Its own must not keep operators from theirs.
+    async fn count_requested_jobs(&self, workspace: &WorkspaceId) -> Result<usize, Refusal> {
+        let jobs = self.jobs_running(workspace).await?;
+        Ok(jobs.iter().filter(|job| !job.is_for_takedowns()).count())
+    }
+
+    /// Whether an erasure of this story is unfinished.
+    pub(crate) async fn is_being_erased(&self, story: &StoryKey) -> Result<bool, StoreError> {
+        for id in self.ports.jobs.unfinished(Some(&story.workspace)).await? {
+            let work = self.ports.jobs.get(&id).await?.map(|job| job.work);
+            if matches!(work, Some(Work::Erasure(of)) if story_digest(&of.story_id) == story.digest) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Makes a replay of the latest that has only its last phase, in which these stories are due.
+    pub(crate) async fn start_last_phase(
+        &self,
+        id: JobId,
+        queue: QueueKey,
+        stories: Vec<[u8; 16]>,
+        story_ids: Vec<String>,
+    ) -> Result<(), StoreError> {
+        let (actor, now) = (Actor::bus(), self.ports.clock.now());
+        let details = serde_json::json!({"blank_takedowns": stories.len()});
+        let work = Work::Latest(Latest {
+            story_ids,
+            walk: Walk::Over,
+            ..Latest::default()
+        });
+        let mut job = new_job(id, &actor, (queue.workspace, Some(queue.consumer)), work, now);
+        job.last_phase.ending = Some(Ending {
+            state: JobState::Done,
+            at: now,
+        });
+        job.last_phase
+            .doubtful
+            .extend(stories.into_iter().map(|story| Doubtful {
+                is_due: true,
+                ..Doubtful::new(story, None, now)
+            }));
+        let entry = self.audit_entry(&actor, "replay.create", job.subject(), details);
+        let written = self.ports.jobs.create(&job, &entry).await;
+        self.notify(BusEvent::JobCreated);
+        written.map(drop)
+    }
+
     /// Makes a job, for a consumer unless it is an erasure.
     async fn job_start(
         &self,
@@ -99,7 +191,9 @@ impl Bus {
     ) -> Result<Job, Refusal> {
         let unfinished = self.ports.jobs.unfinished(Some(&workspace)).await;
         let unfinished = unfinished.map_err(|e| refused_by_store("job_start", &e))?;
-        if unfinished.len() >= MAX_UNFINISHED {
+        if unfinished.len() >= MAX_UNFINISHED
+            && self.count_requested_jobs(&workspace).await? >= MAX_UNFINISHED
+        {
             return Err(Refusal::policy(
                 RefusalKind::RateExceeded,
                 rule::RATE_EXCEEDED,
@@ -107,35 +201,8 @@ impl Bus {
             )
             .after(TOO_MANY_AFTER));
         }
-        let unmet = match &work {
-            Work::Redrive { message_ids, .. } => message_ids.clone().unwrap_or_default(),
-            Work::Replay { chosen, .. } => chosen.iter().flat_map(|it| it.message_ids.clone()).collect(),
-            Work::Latest(_) | Work::Erasure(_) => Vec::new(),
-        };
-        let mut job = Job {
-            id: self.fresh_id('j')?,
-            workspace,
-            consumer,
-            work,
-            created_by: actor.name().to_owned(),
-            created_at: now,
-            started_at: None,
-            finished_at: None,
-            state: JobState::Queued,
-            error: None,
-            cancel_requested: false,
-            scanned: 0,
-            moved: 0,
-            total,
-            position: None,
-            position_at: None,
-            steps: 0,
-            unremoved: Vec::new(),
-            exhausted: false,
-            unmet,
-            last_phase: LastPhase::default(),
-            version: 1,
-        };
+        let mut job = new_job(self.fresh_id('j')?, actor, (workspace, consumer), work, now);
+        job.total = total;
         for _ in 0..MAX_ATTEMPTS {
             let action = format!("{}.create", job.kind());
             let entry = self.audit_entry(actor, &action, job.subject(), details.clone());

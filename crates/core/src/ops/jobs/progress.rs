@@ -144,14 +144,21 @@ impl Bus {
         &self,
         job: &Job,
         messages: Vec<Redelivery>,
-        progress: Progress,
+        mut progress: Progress,
     ) -> Result<Option<Progress>, StepFailed> {
         let Some(queue) = job.queue().filter(|_| !messages.is_empty()) else {
             return Ok(Some(progress));
         };
-        let redelivered = self.append_to_queue(&queue, job, &mark(job), &messages).await;
+        let mark = mark(job);
+        let redelivered = self.append_to_queue(&queue, job, &mark, &messages).await;
         Ok(match redelivered.map_err(failed("queue_control.redeliver"))? {
-            Redelivered::Done => Some(progress),
+            Redelivered::Done => {
+                let need_blanks = self.note_job_deliveries(job, (&queue, &mark), &messages).await;
+                for story in need_blanks.map_err(failed("takedowns.write"))? {
+                    progress.touched.unknown(story);
+                }
+                Some(progress)
+            }
             Redelivered::NoQueue => Some(Progress::no_queue(job)),
             Redelivered::Overtaken => None,
         })

@@ -21,7 +21,7 @@ use crate::ops::scan::{CHUNK, Scan};
 use crate::ports::StoreError;
 use crate::ports::archive::HeadQuery;
 
-/// The limits of one step. A story that several steps meet costs a look-up in each, so steps are long.
+/// The limits of one step. After a restart, a story that several steps meet costs a look-up in each, so steps are long.
 const STEP_HEADS: usize = 200_000;
 const STEP_TIME: Duration = Duration::from_secs(2);
 /// A step ends when it has found so many stories. With its last chunk, they fit into an item of DynamoDB.
@@ -110,13 +110,17 @@ impl Bus {
             return Ok((Vec::new(), None));
         }
         let is_first_step = before.is_none();
+        let earlier = before
+            .as_ref()
+            .and_then(|before| self.met_stories.take(&replayed.job.id, before));
+        let knows_all_met = is_first_step || earlier.is_some();
         let mut heads = match is_first_step {
             true => Vec::from_iter(archive.get(workspace, replayed.end).await?.map(|it| it.head)),
             false => Vec::new(),
         };
         let mut before = Some(before.unwrap_or_else(|| replayed.end.clone()));
         let mut scan = Scan::within(&*self.ports.clock, STEP_HEADS, STEP_TIME);
-        let (mut met, mut outdated) = (BTreeSet::new(), Vec::new());
+        let (mut met, mut outdated) = (earlier.unwrap_or_default(), Vec::new());
         loop {
             let mut older = archive.heads(workspace, HeadQuery::Newest(before), CHUNK).await?;
             older.retain(|head| head.published_at >= replayed.from);
@@ -124,19 +128,21 @@ impl Bus {
             heads.append(&mut older);
             heads.retain(|head| {
                 let is_suspect = |story| changed.as_ref().is_none_or(|changed| changed.contains(&story));
-                story_of(head).is_some_and(is_suspect)
-                    && replayed.selects(head)
-                    && (!replayed.is_certain || met.insert(head.about.story))
+                let story = story_of(head).filter(|_| replayed.selects(head));
+                story.is_some_and(|story| (!replayed.is_certain || met.insert(story)) && is_suspect(story))
             });
             let newest = self
                 .story_heads(workspace, heads.iter().filter_map(story_of).collect())
                 .await?;
             heads.retain(|head| story_of(head).and_then(|it| newest.get(&it)) != Some(&head.message_id));
-            if replayed.is_certain && !is_first_step {
+            if replayed.is_certain && !knows_all_met {
                 heads = self.without_later_delivery(replayed, heads).await?;
             }
             outdated.append(&mut heads);
             if before.is_none() || outdated.len() >= STEP_STORIES || !scan.continues_after(CHUNK) {
+                if let Some(before) = before.as_ref().filter(|_| knows_all_met) {
+                    self.met_stories.keep(&replayed.job.id, before, met);
+                }
                 return Ok((outdated, before));
             }
         }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use storybus_protocol::id::MessageId;
 
 use crate::domain::archived::Head;
+use crate::domain::blank_takedown::BlankTakedown;
 use crate::domain::job::Job;
 
 /// The stories that one step has touched, each with its last snapshot. `None`: that is not known.
@@ -16,6 +17,11 @@ impl Touched {
     pub(super) fn delivered_message(&mut self, head: &Head) {
         self.0
             .extend(story_of(head).map(|story| (story, Some(head.message_id))));
+    }
+
+    /// A blank takedown was delivered. It stands for the head from which it was made.
+    pub(super) fn delivered_blank(&mut self, blank: &BlankTakedown) {
+        self.0.insert(blank.story, Some(blank.head));
     }
 
     /// A snapshot was delivered by a job that leaves out some of its story. If it archives the story, it does not

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use bytes::Bytes;
 use futures::{StreamExt as _, stream};
-use storybus_json::{Document, Value};
+use storybus_json::Value;
 use storybus_protocol::batch::{MAX_BYTES, MAX_LINES};
 use storybus_protocol::id::CorrelationId;
 use storybus_protocol::rule;
@@ -150,13 +150,12 @@ fn stories(requests: &[PublishRequest]) -> Vec<Vec<Line<'_>>> {
     let mut lines = Vec::with_capacity(requests.len());
     for (place, request) in requests.iter().enumerate() {
         let text = check::parse(&request.body);
-        let keys = match (&text, &request.body) {
-            (Ok(text), _) => keys(text.document.root()),
+        let keys = match &text {
+            Ok(text) => keys(text.document.root()),
             // A message that is too large still holds back its story.
-            (Err(refusal), Body::Complete(line)) if refusal.kind == RefusalKind::TooLarge => {
-                Document::parse(line).map_or_else(|_| Vec::new(), |document| keys(document.root()))
+            Err(refusal) => {
+                check::parse_oversized(&request.body, refusal).map_or_else(Vec::new, |it| keys(it.root()))
             }
-            (Err(_), _) => Vec::new(),
         };
         groups.push(place);
         for key in keys {

@@ -1,11 +1,11 @@
 //! The checks that need no stored data: stages 2 to 4 of the table in `docs/http-api.md`.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use storybus_json::{Document, Value};
 use storybus_protocol::id::{CorrelationId, MessageId};
-use storybus_protocol::{Source, Violation, rule};
+use storybus_protocol::{Source, StoryType, Violation, rule};
 use storybus_som::{Checked, Family, Options};
 
 use super::PublishRequest;
@@ -32,6 +32,8 @@ pub(super) struct Message<'d> {
     pub(super) tolerated: Vec<Violation>,
     pub(super) snapshot: Option<Snapshot<'d>>,
     pub(super) body: Bytes,
+    /// Set for a takedown once the bus knows that this snapshot, its story's last, has expired.
+    pub(super) expired_head: OnceLock<MessageId>,
 }
 
 impl Message<'_> {
@@ -80,6 +82,14 @@ pub(super) struct Snapshot<'d> {
     pub(super) wants_epoch: bool,
 }
 
+impl Snapshot<'_> {
+    pub(super) fn is_takedown(&self) -> bool {
+        let name = self.payload.get("story_type").and_then(Value::as_str);
+        name.and_then(StoryType::parse)
+            .is_some_and(StoryType::is_takedown)
+    }
+}
+
 /// A body that is JSON.
 pub(super) struct Text<'r> {
     body: &'r Bytes,
@@ -101,6 +111,14 @@ pub(super) fn parse(body: &Body) -> Result<Text<'_>, Refusal> {
             "the body has more than {MAX_BODY} bytes; shorten it, or link to large content"
         ))),
         Body::Altered => Err(not_json(Body::ALTERED)),
+    }
+}
+
+/// A body that was refused for its size, if the host has read it. It may be the kill of a story.
+pub(super) fn parse_oversized<'r>(body: &'r Body, refusal: &Refusal) -> Option<Document<'r>> {
+    match body {
+        Body::Complete(body) if refusal.kind == RefusalKind::TooLarge => Document::parse(body).ok(),
+        _ => None,
     }
 }
 
@@ -337,5 +355,6 @@ fn assemble<'d>(
         tolerated: checked.tolerated,
         snapshot,
         body: text.body.clone(),
+        expired_head: OnceLock::new(),
     })
 }

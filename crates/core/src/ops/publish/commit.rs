@@ -14,7 +14,9 @@ use storybus_protocol::answer::{Accepted, Duplicate};
 
 use super::Published;
 use super::check::Message;
-use super::decide::{Move, Step, Takeover, contention, decide, in_flight, publish_failed, superseded};
+use super::decide::{
+    Move, Step, Takeover, contention, decide, discarded, in_flight, publish_failed, superseded,
+};
 use crate::bus::Bus;
 use crate::domain::message::Claim;
 use crate::domain::record::{RECORD_LIFETIME, Record, RecordState, Story, Token};
@@ -92,7 +94,8 @@ impl Bus {
                 None => (Reading::default(), self.ports.clock.now()),
             };
             let mut give_up = patience;
-            let in_the_way = match decide(message, &reading, now, self.settings.window) {
+            let in_the_way = match self.next_step(message, &reading, now).await {
+                Step::Discard => return Ok(accepted(message, discarded(message), None)),
                 Step::Duplicate => return Ok(duplicate(message, self.first_epoch(message, &reading).await)),
                 Step::Refuse(mut refusal) => {
                     self.keep_lost_correlation(message, &reading).await?;
@@ -232,7 +235,8 @@ impl Bus {
     /// What a publish would answer now.
     pub(super) async fn foresee(&self, message: &Message<'_>) -> Result<Published, Refusal> {
         let (reading, now) = self.read(message).await?;
-        let tolerated = match decide(message, &reading, now, self.settings.window) {
+        let tolerated = match self.next_step(message, &reading, now).await {
+            Step::Discard => discarded(message),
             Step::Duplicate => return Ok(duplicate(message, None)),
             Step::Refuse(refusal) => {
                 return Err(self.explain_unreadable_head(message, &reading, refusal).await);

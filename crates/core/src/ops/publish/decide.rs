@@ -28,6 +28,8 @@ const STORY_ID: &str = "/payload/story_id";
 pub(super) enum Step {
     /// It was published: `200`.
     Duplicate,
+    /// An event of an erased story: `202`, and nothing is recorded or published.
+    Discard,
     /// Refused; nothing is recorded.
     Refuse(Refusal),
     /// An attempt at it, or at a newer snapshot that may still fail, holds its claim until this time at most.
@@ -105,7 +107,10 @@ fn known(message: &Message<'_>, record: &Record, reading: &Reading, now: Millis,
         })
     };
     if is_erased(reading) {
-        return Step::Refuse(erased().at(STORY_ID));
+        return match message.snapshot {
+            Some(_) => Step::Refuse(erased().at(STORY_ID)),
+            None => Step::Discard,
+        };
     }
     let Some((snapshot, story)) = message.snapshot.as_ref().zip(reading.story.as_ref()) else {
         return claim(None);
@@ -126,9 +131,9 @@ fn known(message: &Message<'_>, record: &Record, reading: &Reading, now: Millis,
 
 fn unknown(message: &Message<'_>, reading: &Reading, now: Millis, window: Duration) -> Step {
     let Some(snapshot) = &message.snapshot else {
-        // An event may quote its story.
+        // An event may quote its story. A refusal would fail the handler that reports the story's kill.
         if is_erased(reading) {
-            return Step::Refuse(erased().at(STORY_ID));
+            return Step::Discard;
         }
         return Step::Record {
             story: None,
@@ -165,7 +170,7 @@ fn unknown(message: &Message<'_>, reading: &Reading, now: Millis, window: Durati
     };
     // While producers resend after a restore, the story's last snapshot may be the one that is out of date.
     let trusts_last = || !snapshot.workspace.expects_resends(now);
-    let judgement = match snapshot.lost_epoch {
+    let mut judgement = match snapshot.lost_epoch {
         None => judge(last),
         Some(epoch) => match Some(epoch).cmp(&last.and_then(StoryState::epoch)) {
             // The restore has lost the beginning of that epoch, such as a reset.
@@ -180,6 +185,11 @@ fn unknown(message: &Message<'_>, reading: &Reading, now: Millis, window: Durati
             }
         },
     };
+    if story.is_some_and(|story| message.expired_head.get() == Some(&story.head)) {
+        judgement
+            .tolerated
+            .extend(judgement.refused.extract_if(.., |it| is_about_omission(it)));
+    }
     if !judgement.refused.is_empty() {
         return Step::Refuse(Refusal {
             is_outdated: last.is_some_and(|last| last.replaces(snapshot.payload)) && trusts_last(),
@@ -188,16 +198,33 @@ fn unknown(message: &Message<'_>, reading: &Reading, now: Millis, window: Durati
     }
     let mut tolerated = message.tolerated.clone();
     tolerated.extend(judgement.tolerated);
+    let route = (
+        message.attributes.topic.as_str(),
+        message.attributes.system_id.as_str(),
+    );
     Step::Record {
         story: Some(Move {
             read: story.map(|story| (story.version, story.head)),
             state: judgement
                 .next
+                .with_envelope(last, message.key.message_id, route, now)
                 .with_owner(owner.clone())
                 .with_least_epoch(snapshot.lost_epoch.or(snapshot.least_epoch)),
         }),
         tolerated,
     }
+}
+
+/// Whether a snapshot breaks this rule by leaving out a part of the last one.
+pub(super) fn is_about_omission(violation: &Violation) -> bool {
+    [rule::SNAPSHOT_MEMBERS_MISSING, rule::SNAPSHOT_ASSETS_DROPPED].contains(&&*violation.rule)
+}
+
+/// What the answer to a discarded event tolerates.
+pub(super) fn discarded(message: &Message<'_>) -> Vec<Violation> {
+    let why = "an admin has erased this story, so this event is neither stored nor delivered";
+    let erased = Violation::new(Source::Policy, rule::STORY_ERASED, why).at(STORY_ID);
+    message.tolerated.iter().cloned().chain([erased]).collect()
 }
 
 /// `503 message.in_flight`, with the seconds left.

@@ -1,5 +1,7 @@
 //! Publishes the bus's own kill of an erased story.
 
+use std::sync::OnceLock;
+
 use storybus_json::Document;
 use storybus_protocol::id::WorkspaceId;
 
@@ -38,6 +40,7 @@ impl Bus {
             // The tombstone refuses snapshots, so the ledger records the kill like an event.
             snapshot: None,
             body: body.clone(),
+            expired_head: OnceLock::new(),
         };
         let deadline = self.ports.clock.now().plus(self.settings.publish_limit);
         let published = self.commit(&message, deadline).await;

@@ -3,11 +3,10 @@
 //! The ledger knows only that the story is archived, and the refused kill of such a story is news. Only the
 //! archive shows whether consumers have had a kill already.
 
-use storybus_protocol::Source;
+use storybus_protocol::{Source, StoryType};
 
 use super::check::Message;
 use crate::bus::Bus;
-use crate::domain::activity::ARCHIVED;
 use crate::domain::refusal::Refusal;
 use crate::ports::ledger::Reading;
 
@@ -23,7 +22,7 @@ impl Bus {
             return false;
         };
         refusal.violations.iter().any(|it| it.source == Source::Sequence)
-            && story.state.story_type() == Some(ARCHIVED)
+            && story.state.known_type() == Some(StoryType::Archived)
             && story.state.follows(snapshot.payload)
             && !snapshot.workspace.expects_resends(self.ports.clock.now())
             && self

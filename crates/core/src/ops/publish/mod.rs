@@ -10,6 +10,7 @@ mod batch;
 mod check;
 mod commit;
 mod decide;
+mod expired_head;
 mod kill;
 mod late_retry;
 mod late_takedown;
@@ -19,7 +20,7 @@ mod refused;
 mod unreadable_head;
 
 use crate::ops::rights::{Principal, ProducerHandle};
-use storybus_json::Value;
+use storybus_json::{Document, Value};
 use storybus_protocol::answer::{Accepted, Duplicate};
 use storybus_protocol::rights::TryMessage;
 use storybus_protocol::rule;
@@ -90,7 +91,10 @@ impl Bus {
             Ok(()) => parse(),
             Err(refusal) => Err(refusal),
         };
-        let text = text.map_err(|refusal| noted(None, refusal))?;
+        let text = text.map_err(|refusal| {
+            let oversized = check::parse_oversized(&request.body, &refusal);
+            noted(oversized.as_ref().map(Document::root), refusal)
+        })?;
         let published = match check::message(&text, caller, request, self.ports.clock.now()) {
             Ok(message) => self.commit(&message, request.deadline).await,
             Err(refusal) => Err(refusal),

@@ -2,9 +2,9 @@
 
 use storybus_json::Value;
 use storybus_protocol::admin::RulePath;
-use storybus_protocol::{Violation, rule};
+use storybus_protocol::{StoryType, Violation, rule};
 
-use crate::domain::activity::{ENDINGS, MAX_PATHS, MAX_RULES, MAX_SENTENCE, MAX_TEXT, RefusedPublish};
+use crate::domain::activity::{MAX_PATHS, MAX_RULES, MAX_SENTENCE, MAX_TEXT, RefusedPublish};
 use crate::domain::refusal::Refusal;
 use crate::domain::time::Millis;
 use crate::ops::Caller;
@@ -43,8 +43,11 @@ pub(super) fn of(caller: &Caller, root: Option<Value<'_>>, refusal: &Refusal, at
     });
     // A kill that was refused for its letter case is still meant as a kill.
     let story_type = within("payload", "story_type").and_then(Value::as_str);
-    let ending =
-        story_type.and_then(|sent| ENDINGS.into_iter().find(|known| known.eq_ignore_ascii_case(sent)));
+    let ending = story_type.and_then(|sent| {
+        StoryType::ALL
+            .into_iter()
+            .find(|it| it.name().eq_ignore_ascii_case(sent))
+    });
     RefusedPublish {
         violations: violations.take(MAX_PATHS).collect(),
         at,
@@ -59,7 +62,7 @@ pub(super) fn of(caller: &Caller, root: Option<Value<'_>>, refusal: &Refusal, at
         system_id: text(within("originating_system", "system_id")),
         story_id: text(within("payload", "story_id")),
         is_outdated: refusal.is_outdated,
-        ending: ending.map(str::to_owned),
+        ending: ending.filter(|it| it.is_terminal()),
         has_more_violations: refusal.violations.len() > MAX_PATHS,
         folded: 0,
     }

@@ -2,11 +2,10 @@
 
 use std::time::Duration;
 
-use storybus_protocol::{Source, Violation, rule};
+use storybus_protocol::{Source, StoryType, Violation, rule};
 
 use super::check::Message;
 use crate::bus::Bus;
-use crate::domain::activity::is_urgent;
 use crate::domain::refusal::Refusal;
 use crate::ports::ledger::Reading;
 
@@ -77,8 +76,8 @@ impl Bus {
         }
         let stored = read.as_ref().ok().and_then(Option::as_ref);
         if self.is_interrupted(story.head, record, stored.map(|stored| &stored.head)) {
-            let own_type = snapshot.payload.get("story_type").and_then(|it| it.as_str());
-            let loses_takedown = is_urgent(story.state.story_type()) && !is_urgent(own_type);
+            let is_takedown = story.state.known_type().is_some_and(StoryType::is_takedown);
+            let loses_takedown = is_takedown && !snapshot.is_takedown();
             let advice = advice_after_interruption(&refusal.violations, loses_takedown, record.is_some());
             refusal.violations[first].message.push_str(&advice);
             // Consumers may have nothing newer than the refused snapshot, so the refusal marks the story.

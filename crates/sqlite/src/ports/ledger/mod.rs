@@ -55,11 +55,7 @@ impl Ledger for SqliteLedger {
     }
 
     async fn record(&self, new: &NewRecord) -> Result<Recorded, StoreError> {
-        let encoded = new
-            .story
-            .as_ref()
-            .map(|moved| story::encode(&moved.state))
-            .transpose()?;
+        let encoded = story::EncodedMove::of(new)?;
         let (workspace, new) = (self.inner.number(&new.key.workspace).await?, new.clone());
         self.inner
             .writer

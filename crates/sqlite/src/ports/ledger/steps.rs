@@ -1,6 +1,5 @@
 //! The steps of the publish protocol, as decisions. Each reads all that it needs before its first change.
 
-use bytes::Bytes;
 use storybus_core::domain::kill_notice::is_head_of_erased;
 use storybus_core::domain::record::{Record, RecordKey, RecordState, StoryKey, Token};
 use storybus_core::domain::time::Millis;
@@ -11,8 +10,9 @@ use storybus_core::ports::topic::DEDUPLICATION;
 use storybus_protocol::id::{MessageId, WorkspaceId};
 
 use super::record::{REMOVED, RecordRow};
-use super::story::{self, StoryRow};
+use super::story::{self, EncodedMove, StoryRow};
 use crate::error::Failure;
+use crate::ports::takedowns::Opening;
 use crate::write::log::change::{Change, Key};
 use crate::write::writer::State;
 
@@ -119,7 +119,7 @@ pub(crate) fn record(
     state: &mut State,
     workspace: i64,
     new: NewRecord,
-    encoded: Option<Bytes>,
+    encoded: Option<EncodedMove>,
     publish: impl FnOnce(&mut State) -> Option<Millis>,
 ) -> Result<Recorded, Failure> {
     let (id, now) = (new.key.message_id, new.now);
@@ -149,9 +149,13 @@ pub(crate) fn record(
         let row = StoryRow {
             story_id: Some(moved.story_id),
             begun_at: current.is_none().then_some(now),
-            ..StoryRow::of(id, moved.version, encoded)
+            ..StoryRow::of(id, moved.version, encoded.state)
         };
         state.change(Change::Story(key, Some(row)));
+        if let Some(unexamined) = encoded.opens_takedown {
+            let (version, unexamined) = (moved.version, unexamined.code().into());
+            state.change(Change::Takedown(key, Opening { version, unexamined }));
+        }
     }
     let topic_at = topic_at
         .filter(|at| state.now() < at.plus(DEDUPLICATION))

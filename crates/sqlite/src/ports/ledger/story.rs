@@ -2,8 +2,10 @@
 
 use bytes::Bytes;
 use rusqlite::Row;
+use storybus_core::domain::open_takedown::Unexamined;
 use storybus_core::domain::record::{Story, Token};
 use storybus_core::domain::time::Millis;
+use storybus_core::ports::ledger::NewRecord;
 use storybus_protocol::id::MessageId;
 use storybus_som::story::StoryState;
 
@@ -60,6 +62,24 @@ impl StoryRow {
             head: self.head,
             version: self.version,
         })
+    }
+}
+
+/// A story's new state, as the writer needs it for RECORD.
+pub(crate) struct EncodedMove {
+    pub(crate) state: Bytes,
+    pub(crate) opens_takedown: Option<Unexamined>,
+}
+
+impl EncodedMove {
+    /// `None` unless the message is a snapshot.
+    pub(crate) fn of(new: &NewRecord) -> Result<Option<Self>, Failure> {
+        let state = new.story.as_ref().map(|moved| encode(&moved.state)).transpose()?;
+        let opens_takedown = new.opens_takedown();
+        Ok(state.map(|state| Self {
+            state,
+            opens_takedown,
+        }))
     }
 }
 

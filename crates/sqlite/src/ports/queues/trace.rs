@@ -43,7 +43,7 @@ pub(crate) fn trace(
             |row| Ok((row.get::<_, Option<i64>>(0)?, row.get::<_, i64>(1)?)),
         )?;
         let (purged_at, purged_below) = purge.unwrap_or_default();
-        for message in publications.iter().filter(|position| **position >= purged_below) {
+        for message in publications {
             let original = view.find(
                 concat!(
                     "SELECT ",
@@ -56,8 +56,9 @@ pub(crate) fn trace(
             stops.extend(original.flatten());
         }
         let of_queue = redelivered.iter().filter(|(of, _)| of == queue);
-        let left = of_queue.filter_map(|(_, stop)| stop.clone());
-        stops.extend(left.filter(|((_, position), _)| *position >= purged_below));
+        stops.extend(of_queue.filter_map(|(_, stop)| stop.clone()));
+        // A purge does not undo an acknowledgment.
+        stops.retain(|((_, position), it)| *position >= purged_below || it.state == TraceState::Acknowledged);
         stops.extend(dead(view, *queue, message_id)?);
         stops.sort_by_key(|(order, _)| *order);
         traces.push(QueueTrace {

@@ -62,6 +62,7 @@ impl TableDamage {
             "dead_letter" => ("dead letters", ["dead_at"; 2]),
             "audit" => ("audit entries", ["at"; 2]),
             "refusal" => ("logged refusals", ["at"; 2]),
+            "takedown" => ("open takedowns, which the bus no longer follows", [""; 2]),
             "job" => ("jobs", ["created_at"; 2]),
             "memo" => ("notes on pushes and console sessions", [""; 2]),
             "redelivered" => (

@@ -14,6 +14,7 @@ use super::codec::{Codec, converted, fields};
 use crate::ports::ledger::record::{self, RecordRow};
 use crate::ports::ledger::story::StoryRow;
 use crate::ports::queues::row::{AttemptRow, DeadRow, Group, Place, QueueRow, RowState};
+use crate::ports::takedowns::Opening;
 use crate::{context, rows};
 
 /// A workspace's number, and a message id or the digest of a story.
@@ -50,6 +51,8 @@ pub(crate) enum Change {
     Dead(Place, DeadRow),
     /// Of a queue, under the attempt's name.
     Attempt(i64, Arc<str>, AttemptRow),
+    /// Opens a story's entry in the list of takedowns.
+    Takedown(Key, Opening),
 }
 
 impl Change {
@@ -67,6 +70,7 @@ impl Change {
             Self::Queued(place, was, row) => put!(4 place was row),
             Self::Dead(place, row) => put!(5 place row),
             Self::Attempt(queue, name, row) => put!(6 queue name row),
+            Self::Takedown(key, opening) => put!(7 key opening),
         }
     }
 
@@ -78,6 +82,7 @@ impl Change {
             4 => Self::Queued(Codec::get(from)?, Codec::get(from)?, Codec::get(from)?),
             5 => Self::Dead(Codec::get(from)?, Codec::get(from)?),
             6 => Self::Attempt(Codec::get(from)?, Codec::get(from)?, Codec::get(from)?),
+            7 => Self::Takedown(Codec::get(from)?, Codec::get(from)?),
             _ => return None,
         })
     }
@@ -115,6 +120,7 @@ fields!(StoryRow: head version state story_id begun_at);
 fields!(QueueRow: group message message_id enqueued_at receives state visible_at received_at receipt attempt redelivery);
 fields!(DeadRow: row reason dead_at);
 fields!(AttemptRow: at receipt positions);
+fields!(Opening: version unexamined);
 fields!(About: story story_id sequence_number);
 
 impl Codec for Attributes {

@@ -17,7 +17,7 @@ use crate::archive::place::{Place, everything, number};
 const DAY: Duration = Duration::from_secs(24 * 3600);
 
 /// Takes back what later versions have added.
-const TO_VERSION_7: &str = "DROP TABLE damaged_message; ALTER TABLE message DROP COLUMN checksum;
+const TO_VERSION_7: &str = "DROP TABLE takedown; DROP TABLE damaged_message; ALTER TABLE message DROP COLUMN checksum;
     CREATE INDEX queue_group ON queue_message (queue); CREATE INDEX queue_ready ON queue_message (queue);
     DELETE FROM meta WHERE name NOT IN ('positions', 'last_time'); DROP TABLE snapshot; DROP TABLE snapshot_copy; DROP TABLE erased_message;
     ALTER TABLE workspace_number DROP COLUMN trimmed_seq; ALTER TABLE workspace_number DROP COLUMN trimmed_at;

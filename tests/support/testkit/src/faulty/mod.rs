@@ -21,7 +21,7 @@ use storybus_core::ports::topic::PublishError;
 use storybus_core::ports::workspaces::RegistryError;
 use storybus_core::ports::{
     ActivityLog, Archive, AuditLog, Connections, DeadLetters, Eraser, Jobs, Ledger, QueueControl, Queues,
-    Snapshots, StoreError, Stories, Topic, Workspaces,
+    Snapshots, StoreError, Stories, Takedowns, Topic, Workspaces,
 };
 
 pub use plan::{Hold, Plan};
@@ -88,6 +88,11 @@ pub enum Call {
     SnapshotRead,
     /// `Eraser::erase`.
     Erase,
+    /// A read of the open takedowns.
+    TakedownRead,
+    TakedownWrite,
+    /// `Takedowns::archive`.
+    BlankArchive,
     JobCreate,
     JobGet,
     JobList,
@@ -121,6 +126,7 @@ impl Call {
             | Self::ArchiveFind
             | Self::ArchiveHeads
             | Self::SnapshotRead
+            | Self::TakedownRead
             | Self::StoryList
             | Self::StoryGet
             | Self::JobGet
@@ -159,6 +165,8 @@ impl Call {
             | Self::ConnectionUpdate
             | Self::StoryReplace
             | Self::Erase
+            | Self::TakedownWrite
+            | Self::BlankArchive
             | Self::ConnectionDelete => true,
         }
     }
@@ -264,6 +272,7 @@ pub fn stores(stores: &EngineStores, director: &Arc<dyn Director>) -> EngineStor
         archive: Archive,
         stories: Stories,
         snapshots: Snapshots,
+        takedowns: Takedowns,
         eraser: Eraser,
         jobs: Jobs,
         activity: ActivityLog,

@@ -6,11 +6,13 @@ use std::time::Duration;
 use async_trait::async_trait;
 use storybus_core::domain::activity::RefusedPublish;
 use storybus_core::domain::archived::{Archived, Head, Part, Position, Selection, TimeRange};
+use storybus_core::domain::blank_takedown::BlankTakedown;
 use storybus_core::domain::connection::{Connection, Workspace};
 use storybus_core::domain::dead_letter::{DeadLetter, DeadLetterHead};
 use storybus_core::domain::delivery::{Delivery, QueueCounts, QueueKey, Settled};
 use storybus_core::domain::job::{Job, Turn};
 use storybus_core::domain::message::Publication;
+use storybus_core::domain::open_takedown::OpenTakedown;
 use storybus_core::domain::record::{Record, RecordKey, Story, StoryKey, Token};
 use storybus_core::domain::time::Millis;
 use storybus_core::domain::trace::{QueueTrace, QueuedMessage};
@@ -25,11 +27,12 @@ use storybus_core::ports::queue_control::{DeadLettering, PeekedMessage, Redelive
 use storybus_core::ports::queues::Receive;
 use storybus_core::ports::snapshots::{SnapshotPart, SnapshotQuery};
 use storybus_core::ports::stories::NamedStory;
+use storybus_core::ports::takedowns::TakedownQuery;
 use storybus_core::ports::topic::{PublishError, PublishTransaction};
 use storybus_core::ports::workspaces::RegistryError;
 use storybus_core::ports::{
     ActivityLog, Archive, AuditLog, Connections, DeadLetters, Eraser, Jobs, Ledger, QueueControl, Queues,
-    Snapshots, StoreError, Stories, Topic, Workspaces,
+    Snapshots, StoreError, Stories, Takedowns, Topic, Workspaces,
 };
 use storybus_protocol::id::{ConnectionId, ConnectionKind, CorrelationId, JobId, MessageId, WorkspaceId};
 
@@ -273,6 +276,13 @@ faulty!(Snapshots {
     SnapshotRead: newest_first(workspace: &WorkspaceId, after: Option<&Position>, limit: usize)
         -> Result<Vec<Archived>, StoreError>;
     SnapshotRead: is_complete(workspace: &WorkspaceId, until: Millis) -> Result<bool, StoreError>;
+});
+
+faulty!(Takedowns {
+    TakedownRead: list(query: &TakedownQuery) -> Result<Vec<OpenTakedown>, StoreError>;
+    TakedownRead: get(stories: &[StoryKey]) -> Result<Vec<OpenTakedown>, StoreError>;
+    TakedownWrite: write(entries: &[OpenTakedown], version: Token) -> Result<Vec<Written>, StoreError>;
+    BlankArchive: archive(workspace: &WorkspaceId, blanks: &[BlankTakedown]) -> Result<Vec<Position>, StoreError>;
 });
 
 faulty!(Eraser {

@@ -56,6 +56,7 @@ impl State {
             };
             self.stories.insert(moved.key.clone(), story);
             self.name(moved, new.now);
+            self.open_takedown(new);
         }
         // what the id was published as before is over, once the topic would publish it again
         let id = (new.key.workspace.clone(), new.key.message_id);

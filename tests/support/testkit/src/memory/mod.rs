@@ -18,6 +18,7 @@ mod queue_control;
 mod queues;
 mod snapshots;
 mod stories;
+mod takedowns;
 mod topic;
 mod workspaces;
 
@@ -32,6 +33,7 @@ use storybus_core::domain::archived::{Archived, Position};
 use storybus_core::domain::connection::{Connection, Workspace};
 use storybus_core::domain::delivery::QueueKey;
 use storybus_core::domain::job::Job;
+use storybus_core::domain::open_takedown::OpenTakedown;
 use storybus_core::domain::record::{Record, RecordKey, Story, StoryKey, Token};
 use storybus_core::domain::time::Millis;
 use storybus_core::ports::audit::AuditEntry;
@@ -72,6 +74,7 @@ struct State {
     archive_lag: Duration,
     records: BTreeMap<RecordKey, Record>,
     stories: BTreeMap<StoryKey, Story>,
+    takedowns: BTreeMap<StoryKey, OpenTakedown>,
     workspaces: BTreeMap<WorkspaceId, Workspace>,
     connections: BTreeMap<ConnectionId, Connection>,
     audit: Vec<AuditEntry>,
@@ -173,6 +176,7 @@ impl Memory {
             archive: engine.clone(),
             stories: engine.clone(),
             snapshots: engine.clone(),
+            takedowns: engine.clone(),
             eraser: engine.clone(),
             jobs: engine.clone(),
             activity: engine.clone(),

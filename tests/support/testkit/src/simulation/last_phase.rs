@@ -9,7 +9,9 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use storybus_core::domain::delivery::QueueKey;
+use storybus_core::domain::blank_takedown::is_blank_takedown;
+use storybus_core::domain::delivery::{Delivery, QueueKey};
+use storybus_core::domain::envelope::read_payload;
 use storybus_core::domain::filter::Filter;
 use storybus_core::domain::job::{Job, JobState};
 use storybus_core::domain::time::Millis;
@@ -52,6 +54,8 @@ enum Kind {
     Live,
     Killed,
     Archived,
+    /// The bus's own takedown.
+    Blank,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -140,7 +144,7 @@ impl Newsroom {
             );
             let story_type = match kind {
                 Kind::Live => "PLANNED",
-                Kind::Killed => "KILLED",
+                Kind::Killed | Kind::Blank => "KILLED",
                 Kind::Archived => "ARCHIVED",
             };
             let body = std::str::from_utf8(&message.body).unwrap();
@@ -175,7 +179,14 @@ impl Newsroom {
                     continue;
                 }
                 queues.acknowledge(&self.queue, &handles(message)).await.unwrap();
-                let snapshot = self.script.lock().unwrap().sent[&message[0].message_id];
+                let sent = self
+                    .script
+                    .lock()
+                    .unwrap()
+                    .sent
+                    .get(&message[0].message_id)
+                    .copied();
+                let snapshot = sent.unwrap_or_else(|| blank(&message[0]));
                 handled.push((snapshot, message[0].redelivery.is_some()));
             }
         }
@@ -185,7 +196,8 @@ impl Newsroom {
     async fn published(&self) -> Vec<(Snapshot, Millis)> {
         self.clock.advance(LAG);
         let heads = (self.stores.archive).heads(&self.queue.workspace, HeadQuery::Newest(None), 100_000);
-        let heads = heads.await.unwrap();
+        let mut heads = heads.await.unwrap();
+        heads.retain(|head| !is_blank_takedown(&head.attributes));
         // An emulator dates its messages by the real time.
         if let Some(newest) = heads.first() {
             self.clock.set(newest.published_at.plus(LAG));
@@ -326,7 +338,7 @@ impl Director for Newsroom {
 /// # Panics
 ///
 /// - Unless each story that a job has touched ends with the newest snapshot that the filter passes, and is off air if
-///   it was killed. After a whole redrive, that holds for every story.
+///   it was killed. A killed story may end with a blank takedown instead. After a whole redrive, that holds for every story.
 /// - If an undisturbed replay of a period delivers a snapshot that this does not need.
 pub async fn check(
     stores: EngineStores,
@@ -408,11 +420,24 @@ pub async fn check(
             .filter(|(_, by_job)| *by_job)
             .map(|(it, _)| it.story),
     );
+    let blanked = handled.iter().filter(|(it, _)| it.kind == Kind::Blank);
+    let blanked = BTreeSet::from_iter(blanked.map(|(it, _)| it.story));
     let has_everything =
         !is_widened && matches!(&jobs[..], [(job, Request::AllDeadLetters)] if job.state == JobState::Done);
     for (story, expected) in &expected {
         if has_everything || redelivered.contains(story) {
             let actual = actual.get(story).copied().unwrap_or_default();
+            if blanked.contains(story) {
+                let sent = &newsroom.script.lock().unwrap().sent;
+                let was_killed = sent
+                    .values()
+                    .any(|it| it.story == *story && it.kind == Kind::Killed);
+                assert!(
+                    was_killed && !actual.is_on_air,
+                    "seed {seed}, story {story}: {jobs:?}"
+                );
+                continue;
+            }
             assert_eq!(actual.last, expected.last, "seed {seed}, story {story}: {jobs:?}");
             assert!(
                 expected.is_on_air
@@ -427,10 +452,22 @@ pub async fn check(
     let further = (redelivered.len() as u64).saturating_sub(moved);
     if let [(_, Request::Period(from, to))] = jobs[..]
         && !newsroom.script.lock().unwrap().is_disturbed
+        && blanked.is_empty()
     {
         assert_eq!(further, needed_after(&passing, from, to), "seed {seed}");
     }
     further
+}
+
+fn blank(delivery: &Delivery) -> Snapshot {
+    assert!(is_blank_takedown(&delivery.attributes));
+    let payload = read_payload(&delivery.body);
+    Snapshot {
+        id: delivery.message_id,
+        story: payload["story_id"].as_str().unwrap()[1..].parse().unwrap(),
+        kind: Kind::Blank,
+        topic: NEWS,
+    }
 }
 
 fn shown<'a>(snapshots: impl Iterator<Item = &'a Snapshot>) -> BTreeMap<u64, Shown> {

@@ -27,6 +27,7 @@ mod reopened;
 mod sequence;
 mod state;
 mod stepped;
+pub mod takedowns;
 
 use std::fmt;
 

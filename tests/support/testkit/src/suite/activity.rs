@@ -225,7 +225,7 @@ async fn a_flood_is_counted_and_costs_no_other_refusal(world: &mut World) {
     for n in 0..2900 {
         let mut refusal = snapshot(&workspace, "p1", &format!("story-{n}"), world.now());
         if n % 100 >= 98 {
-            refusal.ending = Some("KILLED".to_owned());
+            refusal.ending = Some(storybus_protocol::StoryType::Killed);
         }
         if n % 100 == 99 {
             refusal.producer = "p2".parse().unwrap();

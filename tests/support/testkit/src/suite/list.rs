@@ -126,6 +126,7 @@ suites! {
     snapshots: super::snapshots::ALL,
     snapshots_compacted: super::snapshots::COMPACTED,
     stories: super::stories::ALL,
+    takedowns: super::takedowns::ALL,
     topic: super::topic::ALL,
     workspaces: super::workspaces::ALL,
 }

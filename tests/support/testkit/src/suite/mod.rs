@@ -23,6 +23,7 @@ pub mod queues;
 pub mod sample;
 pub mod snapshots;
 pub mod stories;
+pub mod takedowns;
 pub mod topic;
 pub mod workspaces;
 pub(crate) mod world;

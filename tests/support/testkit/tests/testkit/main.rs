@@ -5,6 +5,7 @@ mod explore;
 mod explore_jobs;
 mod explore_last_phase;
 mod explore_present;
+mod explore_takedowns;
 mod fakes;
 mod faults;
 mod overlapping;

@@ -31,6 +31,7 @@ use storybus_core::domain::message::Attributes;
 use storybus_core::domain::record::StoryKey;
 use storybus_core::domain::time::Millis;
 use storybus_core::ports::StoreError;
+use storybus_protocol::StoryType;
 use storybus_protocol::id::{ConnectionId, WorkspaceId};
 use tokio::sync::Semaphore;
 
@@ -51,7 +52,7 @@ use crate::settling::{FILTER_SETTLES_IN, Settling};
 const NOTES_READ_FOR: Duration = Duration::from_secs(24 * 3600);
 /// How long SNS gets to deliver a withheld snapshot itself, before later messages of its group are
 /// copied. SNS serves the subscriptions independently, so those copies could otherwise overtake it.
-const TIME_FOR_SNS: Duration = Duration::from_secs(1);
+const TIME_FOR_SNS: Duration = Duration::from_secs(5);
 /// The most concurrent sends of one process. Lambda allows it 1,024 open files.
 const SENDS_AT_ONCE: usize = 50;
 
@@ -197,7 +198,7 @@ impl Context<'_> {
             if took(consumer, snapshot) {
                 let withheld = &mut note.0.entry(consumer.id.clone()).or_default().withheld;
                 // Archiving takes no story down, so it does not replace a kill or a spike.
-                withheld.retain(|it| it.is_takedown && story_type.as_deref() == Some("ARCHIVED"));
+                withheld.retain(|it| it.is_takedown && story_type == Some(StoryType::Archived));
                 withheld.push(Withheld {
                     place: snapshot.place.text(),
                     is_takedown,

@@ -1,0 +1,319 @@
+//! A takedown reaches every consumer that has the story, or a finding names it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use storybus_testkit::executor::run;
+
+use crate::messages::Mute;
+use crate::world::{Room, World, ask, snapshot_of};
+
+const SECOND: Duration = Duration::from_secs(1);
+const DAY: Duration = Duration::from_hours(24);
+const SPORT: &str = "som.story.sport";
+const LEGAL: &str = "som.story.legal.whitlock";
+
+fn snapshot(story: u64, sequence: u64, story_type: &str, topic: &str) -> Value {
+    let mut message = snapshot_of(story, sequence);
+    message["topic"] = json!(topic);
+    message["payload"]["story_type"] = json!(story_type);
+    if story_type != "ACTIVE" {
+        message["payload"]
+            .as_object_mut()
+            .expect("a payload")
+            .remove("lifecycle");
+    }
+    message
+}
+
+/// A bus whose consumer takes only sport, and has acknowledged story 1.
+fn sports_site() -> (World, Room) {
+    let world = World::new();
+    let room = world.room();
+    change(&world, &room, json!({"topic_prefixes": [SPORT]}));
+    world.accept(&room, &snapshot(1, 1, "ACTIVE", SPORT));
+    assert_eq!(world.drain(&room).len(), 1);
+    (world, room)
+}
+
+fn change(world: &World, room: &Room, members: Value) {
+    let path = room.of_tenant(&format!("consumers/{}", room.consumer.id));
+    world.operate("PATCH", &path, Some(members)).is_ok();
+    world.clock.advance(2 * SECOND);
+}
+
+/// Takes a round, and runs its jobs. Returns how many it has started.
+fn round(world: &World) -> usize {
+    let bus = world.api.bus();
+    world.clock.advance(2 * SECOND);
+    run(bus.follow_takedowns(SECOND)).expect("a round");
+    let jobs = run(bus.jobs_unfinished()).expect("jobs");
+    for job in &jobs {
+        while run(bus.job_step(job)).expect("a step") == storybus_core::ops::jobs::Stepped::Goes {}
+    }
+    jobs.len()
+}
+
+fn pass(world: &mut World, room: &mut Room, time: Duration) {
+    world.clock.advance(time);
+    for client in [&mut room.producer, &mut room.consumer] {
+        *client = world.logged_in(&client.id, &client.secret);
+    }
+    world.operator = world.logged_in(&world.operator.id, &world.operator.secret);
+}
+
+/// The stories and reasons of the finding, after checking that the story's page and the list agree.
+fn missing(world: &World, room: &Room) -> Vec<(String, String)> {
+    let get = |path: &str| world.operate("GET", path, None).is_ok().json.clone();
+    let findings = get("/v1/admin/findings")["findings"].take();
+    let mut findings = findings.as_array().expect("a list").iter();
+    let finding = findings.find(|it| it["cause"]["code"] == "takedown_missing");
+    let stories = finding.map_or(Vec::new(), |it| {
+        assert_eq!(it["severity"], "critical");
+        it["cause"]["stories"].as_array().expect("a list").clone()
+    });
+    let listed = get(&room.of_tenant("stories?mark=takedown_missing"))["stories"].take();
+    assert_eq!(listed.as_array().expect("a list").len(), stories.len());
+    let text = |value: &Value| value.as_str().expect("a text").to_owned();
+    Vec::from_iter(stories.iter().map(|story| {
+        let status = get(&room.of_tenant(&format!("story-status?story_id={}", text(&story["story_id"]))));
+        assert_eq!(status["missing_takedowns"], json!([story]));
+        assert_eq!(status["consumers"][0]["state"], "behind");
+        (text(&story["story_id"]), text(&story["reason"]))
+    }))
+}
+
+fn lacks(reason: &str) -> [(String, String); 1] {
+    [("story-1".to_owned(), reason.to_owned())]
+}
+
+fn open_entries(world: &World) -> usize {
+    run(world.api.bus().open_takedowns(None, &[]))
+        .expect("the list")
+        .len()
+}
+
+#[test]
+fn a_filtered_kill_arrives_blank_and_tells_nothing_else() {
+    let (world, room) = sports_site();
+    let mut kill = snapshot(1, 2, "SPIKED", LEGAL);
+    kill["payload"]["headline"] = json!("Our source is Whitlock");
+    world.accept(&room, &kill);
+    assert_eq!(round(&world), 1);
+
+    let [blank] = &world.drain(&room)[..] else {
+        unreachable!("one message");
+    };
+    let payload = json!({
+        "story_id": "story-1", "slug": "WITHDRAWN", "headline": "Withdrawn", "story_type": "SPIKED",
+        "sequence_number": 2, "updated_at": kill["payload"]["updated_at"],
+    });
+    assert_eq!((&blank["payload"], &blank["topic"]), (&payload, &json!(SPORT)));
+    assert_eq!(blank["correlation_id"], kill["correlation_id"]);
+    let as_new = ask("POST", format!("/v1/tenants/{}/validate", room.tenant)).of(&room.producer);
+    // Only its sender is wrong for this producer, and that is checked after the schemas.
+    world
+        .send(as_new.json(blank))
+        .is_refused(403, "producer.system_id_not_allowed");
+
+    assert_eq!((round(&world), open_entries(&world)), (0, 0));
+    let get = |part| world.operate("GET", &room.of_tenant(part), None).json;
+    assert_eq!(get("stories/story-1/snapshot")["message_id"], kill["message_id"]);
+    assert_eq!(
+        get("story-status?story_id=story-1")["consumers"][0]["state"],
+        "current"
+    );
+}
+
+#[test]
+fn a_partner_learns_of_no_story_that_began_after_its_filter_was_narrowed() {
+    let (world, room) = sports_site();
+    change(&world, &room, json!({"topic_prefixes": ["som.story.weather"]}));
+    world.accept(&room, &snapshot(2, 1, "ACTIVE", SPORT));
+    for story in [1, 2] {
+        world.accept(&room, &snapshot(story, 2, "KILLED", SPORT));
+    }
+    round(&world);
+    let stories = |got: Vec<Value>| Vec::from_iter(got.iter().map(|it| it["payload"]["story_id"].clone()));
+    assert_eq!(stories(world.drain(&room)), ["story-1"]);
+    world.job(&room, "replays", json!({"latest": true}));
+    assert_eq!(stories(world.drain(&room)), ["story-1"]);
+}
+
+#[test]
+fn an_interrupted_kill_arrives_blank_after_its_window() {
+    let (mut world, room) = sports_site();
+    let mute = world.with(|ports| ports.topic = Arc::new(Mute));
+    let working = std::mem::replace(&mut world.api, mute);
+    assert_eq!(
+        world
+            .publish_as(&room, &room.producer, &snapshot(1, 2, "KILLED", SPORT))
+            .status,
+        503
+    );
+    world.api = working;
+    assert_eq!(round(&world), 0);
+    world.clock.advance(30 * SECOND);
+    assert_eq!(round(&world), 1);
+    assert_eq!(world.drain(&room)[0]["payload"]["headline"], "Withdrawn");
+}
+
+#[test]
+fn a_lost_kill_is_reported_until_its_replay_is_acknowledged() {
+    for reason in ["purged", "dead_letter", "deleted", "expired", "waiting"] {
+        let (mut world, mut room) = sports_site();
+        world.accept(&room, &snapshot(1, 2, "KILLED", SPORT));
+        world.clock.advance(SECOND);
+        match reason {
+            "purged" => drop(world.operate("POST", &room.operated("purge"), None)),
+            "dead_letter" | "deleted" => world.reject_all(&room, "no"),
+            "expired" => pass(&mut world, &mut room, 14 * DAY),
+            _ => {
+                round(&world);
+                assert_eq!(missing(&world, &room), []);
+                pass(&mut world, &mut room, 900 * SECOND);
+            }
+        }
+        if reason == "deleted" {
+            let all = json!({"until": world.time()});
+            world
+                .operate("POST", &room.operated("dead-letter-deletions"), Some(all))
+                .is_ok();
+        }
+        assert_eq!(round(&world), 0);
+        assert_eq!(missing(&world, &room), lacks(reason));
+
+        world.job(
+            &room,
+            "replays",
+            json!({"latest": true, "story_ids": ["story-1"]}),
+        );
+        round(&world);
+        assert_eq!(missing(&world, &room), lacks("waiting"));
+        assert_eq!(world.drain(&room)[0]["payload"]["story_type"], "KILLED");
+        round(&world);
+        assert_eq!(
+            (missing(&world, &room), open_entries(&world)),
+            (Vec::new(), 0),
+            "{reason}"
+        );
+    }
+}
+
+#[test]
+fn a_report_outlasts_the_archive_and_its_next_step_still_works() {
+    let (mut world, mut room) = sports_site();
+    world.accept(&room, &snapshot(1, 2, "KILLED", SPORT));
+    pass(&mut world, &mut room, 60 * DAY);
+    round(&world);
+    assert_eq!(missing(&world, &room), lacks("expired"));
+    world.job(
+        &room,
+        "replays",
+        json!({"latest": true, "story_ids": ["story-1"]}),
+    );
+    assert_eq!(world.drain(&room)[0]["payload"]["headline"], "Withdrawn");
+    round(&world);
+    assert_eq!(missing(&world, &room), []);
+}
+
+#[test]
+fn a_dismissal_ends_only_what_is_reported() {
+    let (world, room) = sports_site();
+    world.accept(&room, &snapshot(1, 2, "KILLED", SPORT));
+    world.reject_all(&room, "no");
+    for (sequence, story_type) in [(1, "ACTIVE"), (2, "KILLED")] {
+        world.accept(&room, &snapshot(2, sequence, story_type, SPORT));
+    }
+    round(&world);
+    let dismiss = |members| world.operate("POST", &room.operated("dismiss-takedowns"), Some(members));
+    dismiss(json!({"story_ids": []})).is_invalid_at(&["/story_ids"]);
+    assert_eq!(
+        dismiss(json!({"story_ids": ["story-2"]})).json,
+        json!({"dismissed": 0})
+    );
+    assert_eq!(dismiss(json!({})).json, json!({"dismissed": 1}));
+    round(&world);
+    assert_eq!((missing(&world, &room), open_entries(&world)), (Vec::new(), 1));
+    let audit = world.operate("GET", "/v1/admin/audit?limit=1", None);
+    assert_eq!(audit.json["entries"][0]["action"], "takedowns.dismiss");
+}
+
+#[test]
+fn an_ordinary_day_has_no_blank_takedown_and_no_finding() {
+    let world = World::new();
+    let room = world.room();
+    let others = (1..30).map(|_| Room {
+        tenant: room.tenant.clone(),
+        producer: room.producer.clone(),
+        consumer: world.consumer(&room.tenant),
+    });
+    let sites = Vec::from_iter(others);
+    for stories in Vec::from_iter(1..=40).chunks(10) {
+        for (sequence, story_type) in [(1, "ACTIVE"), (2, "KILLED"), (3, "ARCHIVED")] {
+            for story in stories {
+                world.accept(&room, &snapshot(*story, sequence, story_type, SPORT));
+            }
+            assert_eq!(round(&world), 0);
+            assert_eq!(missing(&world, &room), []);
+            for site in sites.iter().chain([&room]) {
+                assert_eq!(world.drain(site).len(), stories.len());
+            }
+        }
+    }
+    assert_eq!((round(&world), open_entries(&world)), (0, 0));
+}
+
+#[test]
+fn only_a_takedown_may_omit_the_parts_of_a_snapshot_and_only_once_that_has_expired() {
+    let mut world = World::new();
+    let mut room = world.room();
+    let mut first = snapshot(1, 1, "ACTIVE", SPORT);
+    first["payload"]["newsroom_id"] = json!("harbour");
+    world.accept(&room, &first);
+    let (live, kill) = (snapshot(1, 2, "ACTIVE", SPORT), snapshot(1, 3, "KILLED", SPORT));
+    for days in [0, 8, 21] {
+        pass(&mut world, &mut room, days * DAY);
+        world
+            .publish_as(&room, &room.producer, &kill)
+            .is_refused(409, "snapshot.members_missing");
+    }
+    pass(&mut world, &mut room, 2 * DAY);
+    world
+        .publish_as(&room, &room.producer, &live)
+        .is_refused(409, "snapshot.members_missing");
+    for path in [format!("/v1/tenants/{}/validate", room.tenant), room.publish()] {
+        let answer = world.send(ask("POST", path).of(&room.producer).json(&kill));
+        assert_eq!(answer.status, 202, "{}", answer.json);
+        assert!(
+            answer.json["tolerated"]
+                .to_string()
+                .contains("snapshot.members_missing")
+        );
+    }
+}
+
+#[test]
+fn a_refused_kill_marks_its_story_whatever_its_size_until_a_takedown_or_a_live_snapshot() {
+    for (last, is_marked) in [("ARCHIVED", true), ("KILLED", false), ("ACTIVE", false)] {
+        let (world, room) = sports_site();
+        let mut kill = snapshot(1, 2, "KILLED", SPORT);
+        kill["payload"]["headline"] = json!("word ".repeat(60_000));
+        world.clock.advance(SECOND);
+        world
+            .publish_as(&room, &room.producer, &kill)
+            .is_refused(413, "message.too_large");
+        let marked = || {
+            let list = world.operate("GET", &room.of_tenant("stories?mark=kill_refused"), None);
+            list.json["stories"] != json!([])
+        };
+        world.clock.advance(SECOND);
+        world
+            .operate("POST", &room.of_tenant("stories/story-1/reset"), None)
+            .is_ok();
+        assert!(marked());
+        world.accept(&room, &snapshot(1, 3, last, SPORT));
+        assert_eq!(marked(), is_marked, "{last}");
+    }
+}

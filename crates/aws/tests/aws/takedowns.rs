@@ -1,0 +1,25 @@
+//! A takedown reaches every consumer that has the story, or it is reported.
+
+use futures::{StreamExt as _, stream};
+use storybus_testkit::FakeClock;
+use storybus_testkit::simulation::{by_length, takedowns};
+use storybus_testkit::suite::Factory as _;
+
+use crate::engine::AwsFactory;
+
+#[tokio::test]
+async fn a_takedown_arrives_or_is_reported() {
+    let schedule = async |seed| {
+        let clock = FakeClock::automatic();
+        clock.set(AwsFactory.begins());
+        let engine = AwsFactory.engine(clock.clone()).await;
+        // The emulator's queues keep their messages by the real time.
+        takedowns::check(engine.stores(), clock, false, seed, async || {
+            engine.settle().await
+        })
+        .await
+    };
+    let runs = stream::iter(0..by_length(4, 40, 300)).map(|seed| Box::pin(schedule(seed)));
+    let met: Vec<_> = runs.buffered(4).collect().await;
+    assert!(met.iter().any(|it| it.blanks + it.reports > 0));
+}

@@ -1,0 +1,29 @@
+//! A takedown reaches every consumer that has the story, or it is reported.
+
+use std::sync::Arc;
+
+use storybus_core::ports::EngineStores;
+use storybus_testkit::executor::run;
+use storybus_testkit::simulation::by_length;
+use storybus_testkit::simulation::last_phase::lagging_engine;
+use storybus_testkit::simulation::takedowns::check;
+use storybus_testkit::{FakeClock, Memory};
+
+fn explore(engine: fn(&FakeClock) -> EngineStores) {
+    let schedule = |seed| {
+        let clock = FakeClock::automatic();
+        run(check(engine(&clock), clock, true, seed, async || ()))
+    };
+    let met = Vec::from_iter((0..by_length(300, 10_000, 200_000)).map(schedule));
+    assert!(met.iter().any(|it| it.blanks > 0) && met.iter().any(|it| it.reports > 0));
+}
+
+#[test]
+fn a_takedown_arrives_or_is_reported() {
+    explore(|clock| Arc::new(Memory::new(Arc::new(clock.clone()))).stores());
+}
+
+#[test]
+fn the_same_where_publishes_are_interrupted_and_the_archive_lags() {
+    explore(lagging_engine);
+}
