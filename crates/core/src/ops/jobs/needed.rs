@@ -91,9 +91,11 @@ impl Bus {
                 .needed(),
             ..Needed::default()
         };
-        if let Some(story) = story
-            .as_ref()
-            .filter(|it| it.is_archived() || !needed.has(it.message_id))
+        // An engine may still store a takedown that has expired, and its text should be gone.
+        let expired = self.ports.clock.now().minus(self.ports.archive.retention());
+        let is_replaceable =
+            |it: &&TakenDown| it.is_archived() || !needed.has(it.message_id) || it.at() <= expired;
+        if let Some(story) = story.as_ref().filter(is_replaceable)
             && let Some(needed) = Needed::blank(self.blank_for(job, consumer, doubtful, story).await?)
         {
             return Ok(needed);
