@@ -1,5 +1,6 @@
 //! The idempotent sender's verbs against a real bus: what is sent, what is kept, what a kill or a lost answer changes (nothing).
 
+mod actions;
 mod batches;
 mod kill;
 mod outbox;
