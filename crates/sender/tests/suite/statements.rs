@@ -43,6 +43,25 @@ on_both! {
         values_come_back_unchanged(&db).await;
     }
 
+    async fn a_statement_with_a_comment_or_a_dollar_quote_is_refused(db) {
+        let mut session = Session::open(&db.outbox).await.expect("a session");
+        for (text, refusal) in [
+            ("SELECT $1 -- it's $1", Some("a comment")),
+            ("SELECT $1 /* $1 */", Some("a comment")),
+            ("SELECT $1, $$ $1 $$", Some("a dollar quote")),
+            ("SELECT $1, $tag$ $1 $tag$", Some("a dollar quote")),
+            (r"SELECT $1, E'\' $1'", Some("an E")),
+            (r#"SELECT $1 AS a$b, 'it''s -- /* $$' AS "-- $$", 1 - -1 WHERE 'a' LIKE'a'"#, None),
+        ] {
+            let result = session.conn().rows(&Sql::new(text), &[Arg::Text("a")]).await;
+            match (result, refusal) {
+                (Ok(rows), None) => assert_eq!(rows[0].text(0).expect("a text"), "a"),
+                (Err(error), Some(what)) => assert!(error.to_string().contains(what), "{error}"),
+                (result, _) => panic!("{text}: {:?}", result.err()),
+            }
+        }
+    }
+
     async fn a_batch_of_any_size_keeps_its_order_and_its_bytes(db) {
         let mut messages = Vec::from_iter((0..600).map(|n| message(&format!("m{n}"))));
         for (index, size) in [(3, 0), (4, 700_000), (5, 700_000), (300, 2_000_000)] {

@@ -202,6 +202,7 @@ impl Conn<'_> {
 
     /// Runs statements in their order, with few round trips. Each sees what those before it have written.
     pub async fn batch(&mut self, statements: &[Statement<'_>]) -> Result<Vec<Reply>, sqlx::Error> {
+        statements.iter().try_for_each(|(sql, _)| sql.check())?;
         let mut replies = Vec::with_capacity(statements.len());
         if !statements.is_empty() {
             self.send(statements, &mut replies).await?;
@@ -212,6 +213,7 @@ impl Conn<'_> {
     /// Runs a statement and ignores its answer. If the connection is [`deferring`](Self::deferring), it goes
     /// with the next query, which then has its error.
     pub(crate) async fn defer(&mut self, sql: &Sql, args: &[Arg<'_>]) -> Result<(), sqlx::Error> {
+        sql.check()?;
         #[cfg(feature = "postgres")]
         if let (Kind::Postgres(_), Some(deferred)) = (&self.kind, &mut self.deferred)
             && literal::is_plain(&(sql, args))

@@ -18,6 +18,8 @@ pub struct Sql {
     pub(super) sqlite: Arc<str>,
     pub(super) postgres: Arc<str>,
     pub(super) is_bound: bool,
+    /// What its text has that no statement may have.
+    forbidden: Option<&'static str>,
 }
 
 /// The time, where the inserting program's SQLite may be old, and everywhere alike.
@@ -29,6 +31,8 @@ const TOLD: [&str; 3] = ["sender_log_new", "sender_log_due", "sender_log_line"];
 
 impl Sql {
     /// `{now}`, `{rows}` and `{by INDEX}` are spelled as each database wants them.
+    ///
+    /// A text with a comment, a dollar quote or an `E'…'` string is refused: each use of it fails, on both databases.
     #[must_use]
     pub fn new(text: &str) -> Self {
         let mut sqlite = text
@@ -46,14 +50,26 @@ impl Sql {
             sqlite: sqlite.into(),
             postgres: postgres.into(),
             is_bound: false,
+            forbidden: forbidden_syntax(text),
         }
+    }
+
+    /// Fails if its text was refused.
+    pub(super) fn check(&self) -> Result<(), sqlx::Error> {
+        self.forbidden.map_or(Ok(()), |what| {
+            Err(sqlx::Error::InvalidArgument(format!(
+                "a statement must not have {what}, in which its parameters cannot be found: remove it"
+            )))
+        })
     }
 
     /// A statement that only one of them needs.
     pub(crate) fn each(sqlite: &str, postgres: &str) -> Self {
+        let (sqlite, postgres) = (Self::new(sqlite), Self::new(postgres));
         Self {
-            sqlite: Self::new(sqlite).sqlite,
-            ..Self::new(postgres)
+            sqlite: sqlite.sqlite,
+            forbidden: sqlite.forbidden.or(postgres.forbidden),
+            ..postgres
         }
     }
 
@@ -66,6 +82,25 @@ impl Sql {
             ..self.clone()
         }
     }
+}
+
+/// The first construct outside of quotes that the scanner in `literal` does not know. That scanner would take a `$1`
+/// in it for a parameter, or a quote in it for the start of a text, and so write a value into the wrong place.
+fn forbidden_syntax(text: &str) -> Option<&'static str> {
+    let (mut quote, mut is_in_word) = (None, false);
+    let following = text.chars().skip(1).chain([' ']);
+    for (this, next) in text.chars().zip(following) {
+        match (quote, this, next) {
+            (Some(open), ..) => quote = quote.filter(|_| this != open),
+            (None, '\'' | '"', _) => quote = Some(this),
+            (None, '-', '-') | (None, '/', '*') => return Some("a comment"),
+            (None, '$', _) if !is_in_word && !next.is_ascii_digit() => return Some("a dollar quote"),
+            (None, 'E' | 'e', '\'') if !is_in_word => return Some("an E'…' string"),
+            _ => {}
+        }
+        is_in_word = this.is_alphanumeric() || this == '_' || this == '$';
+    }
+    None
 }
 
 /// A parameter.
