@@ -1,7 +1,5 @@
 //! The rules that name why an EDI message or a receipt was refused or parked.
 
-use storybus_sender::outbox::MAY_REPEAT;
-
 macro_rules! rules {
     ($($name:ident = $id:literal, $meaning:literal, $advice:literal;)*) => {
         $(#[doc = $meaning] pub const $name: &str = $id;)*
@@ -127,17 +125,4 @@ rules! {
     AS4_RECEIPT_UNVERIFIED = "as4.receipt_unverified",
     "The receipt has no valid signature of a configured certificate. The partner probably has the message.",
     "ask the partner, and add its new certificate to partner_certificates. Confirm the message if it has arrived.";
-}
-
-/// Whether a message that was parked under this rule waits for an operator's decision, so that a
-/// script must not resend it.
-#[must_use]
-pub fn needs_operator(rule: &str) -> bool {
-    matches!(
-        rule,
-        ERROR_MDN | MIC_MISMATCH | ID_TAKEN | MDN_UNVERIFIED | MAY_REPEAT
-    ) || matches!(
-        rule,
-        AS4_ERROR_SIGNAL | AS4_DIGEST_MISMATCH | AS4_ID_TAKEN | AS4_RECEIPT_UNVERIFIED
-    )
 }

@@ -40,7 +40,8 @@
 //! ```
 //!
 //! - [`message`], [`envelope`], [`keys`]: messages, SOM envelopes, and message ids that are derived from your own keys.
-//! - [`outbox`]: the table, on SQLite and PostgreSQL: enqueue, list, show, resend, drop.
+//! - [`outbox`]: the table, on SQLite and PostgreSQL: enqueue, list, show, and each message's status.
+//!   The crate `storybus-outbox-admin` resends, confirms and drops messages.
 //! - [`stories`]: from a story's present state to its next snapshot in the outbox.
 //! - [`relay`]: sends what is in an outbox. [`transport`]: one attempt, to a bus or to a REST partner.
 //! - [`inbox`]: the consumer's side, which gives each message one effect.

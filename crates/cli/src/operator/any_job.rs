@@ -1,35 +1,63 @@
 //! A job of any kind: a replay, a redrive, an erasure, or one that only a newer bus knows.
 
-use std::ops::Deref;
-
 use anyhow::anyhow;
-use serde::Deserialize as _;
+use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 use storybus_client::Document;
-use storybus_protocol::admin::Job;
+use storybus_protocol::admin::{Job, JobError, JobState};
+use storybus_protocol::id::JobId;
+use storybus_protocol::time::{Millis, ceil_millis};
 
 use crate::exit::Failure;
 use crate::output::json::plain;
 
-/// It dereferences to a [`Job`], which has stand-ins for what it cannot hold.
+/// It has the members that jobs of all kinds share.
+#[derive(Deserialize)]
 pub(super) struct AnyJob {
-    job: Job,
+    pub(super) job_id: JobId,
+    #[serde(deserialize_with = "known_state")]
+    pub(super) state: JobState,
+    pub(super) moved: u64,
+    pub(super) scanned: u64,
+    pub(super) progress: f64,
+    #[serde(deserialize_with = "time")]
+    pub(super) created_at: Millis,
+    pub(super) created_by: String,
+    pub(super) cancel_requested: bool,
+    pub(super) error: Option<JobError>,
+    /// The whole job, if it is a replay or a redrive.
+    #[serde(skip)]
+    pub(super) delivery: Option<Job>,
+    #[serde(skip)]
     members: Value,
+    #[serde(skip)]
     json: String,
+}
+
+/// A state that only a newer bus knows counts as running.
+fn known_state<'de, D: Deserializer<'de>>(from: D) -> Result<JobState, D::Error> {
+    Ok(JobState::deserialize(Value::deserialize(from)?).unwrap_or(JobState::Running))
+}
+
+fn time<'de, D: Deserializer<'de>>(from: D) -> Result<Millis, D::Error> {
+    let time = ceil_millis(&String::deserialize(from)?).map(Millis);
+    time.ok_or_else(|| serde::de::Error::custom("not a time"))
 }
 
 impl AnyJob {
     pub(super) fn from_answer<T>(answer: &Document<T>) -> Result<Self, Failure> {
         let unreadable = |_| anyhow!("cannot read the bus's answer as a job; is the URL right?");
-        let mut known: serde_json::Map<_, _> = serde_json::from_str(answer.json()).map_err(unreadable)?;
-        let members = Value::from(known.clone());
-        if members["consumer"].as_str().is_none_or(str::is_empty) {
-            known.insert("consumer".to_owned(), "c0".into());
-        }
+        let members: Value = serde_json::from_str(answer.json()).map_err(unreadable)?;
+        let delivers = matches!(members["kind"].as_str(), Some("replay" | "redrive"));
+        let shared = Self::deserialize(&members).map_err(unreadable)?;
         Ok(Self {
-            job: Job::deserialize(known).map_err(unreadable)?,
+            delivery: delivers
+                .then(|| Job::deserialize(&members))
+                .transpose()
+                .map_err(unreadable)?,
             members,
             json: answer.json().to_owned(),
+            ..shared
         })
     }
 
@@ -45,6 +73,11 @@ impl AnyJob {
             .map(plain)
     }
 
+    /// A time that the job has only after it has started or ended.
+    pub(super) fn time(&self, member: &str) -> Option<Millis> {
+        time(&self.members[member]).ok()
+    }
+
     /// The consumers in a list of an erasure: `told` or `tell_by_hand`.
     pub(super) fn consumers(&self, member: &str) -> impl Iterator<Item = &str> {
         self.members[member]
@@ -52,23 +85,5 @@ impl AnyJob {
             .into_iter()
             .flatten()
             .filter_map(Value::as_str)
-    }
-
-    /// The id of the snapshot that kills an erased story.
-    pub(super) fn kill_message_id(&self) -> Option<&str> {
-        self.members["kill_message_id"].as_str()
-    }
-
-    /// Whether it puts messages into a queue.
-    pub(super) fn delivers(&self) -> bool {
-        matches!(self.members["kind"].as_str(), Some("replay" | "redrive"))
-    }
-}
-
-impl Deref for AnyJob {
-    type Target = Job;
-
-    fn deref(&self) -> &Job {
-        &self.job
     }
 }

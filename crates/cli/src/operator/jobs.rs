@@ -124,8 +124,10 @@ fn entries<T>(list: &Option<Vec<T>>) -> &[T] {
 
 /// Which messages the job selects, on one line.
 fn selection(job: &AnyJob) -> String {
-    let mut parts = Vec::from_iter(job.text("story_id"));
-    parts.extend(job.latest.then(|| "last snapshots".to_owned()));
+    let Some(job) = &job.delivery else {
+        return job.text("story_id").unwrap_or_else(|| "all".to_owned());
+    };
+    let mut parts = Vec::from_iter(job.latest.then(|| "last snapshots".to_owned()));
     if let (Some(from), Some(to)) = (job.from, job.to) {
         parts.push(format!("{} to {}", from.to_rfc3339(), to.to_rfc3339()));
     }
@@ -158,15 +160,15 @@ fn state(job: &AnyJob) -> Cell {
     }
 }
 
-fn share(job: &Job) -> f64 {
+fn share(job: &AnyJob) -> f64 {
     job.progress.clamp(0.0, 1.0)
 }
 
-fn percent(job: &Job) -> String {
+fn percent(job: &AnyJob) -> String {
     format!("{:.0} %", (share(job) * 100.0).floor())
 }
 
-fn error(job: &Job) -> Option<Cell> {
+fn error(job: &AnyJob) -> Option<Cell> {
     let error = job.error.as_ref()?;
     Some(Cell::new(format!("{}: {}", error.rule, error.message)).toned(Tone::Bad))
 }
@@ -175,18 +177,9 @@ fn unless_empty<T: Serialize>(list: &Option<Vec<T>>) -> Option<Cell> {
     (!entries(list).is_empty()).then(|| Cell::value(list))
 }
 
-fn show(api: &Api, job: &AnyJob, json: bool) -> Result<(), Failure> {
-    if json {
-        return output::answer(job.json());
-    }
+/// The fields that say which messages a replay or a redrive selects.
+fn selection_fields(job: &Job) -> [(&'static str, Option<Cell>); 10] {
     let Job {
-        job_id,
-        kind: _,
-        tenant: _,
-        consumer: _,
-        moved,
-        newest_snapshots,
-        scanned,
         message_ids,
         missing,
         from,
@@ -197,32 +190,24 @@ fn show(api: &Api, job: &AnyJob, json: bool) -> Result<(), Failure> {
         latest,
         skip_ended,
         skip_outdated,
-        created_at,
-        started_at,
-        finished_at,
-        created_by,
-        // The functions above show these.
+        // `show` has these.
+        job_id: _,
+        kind: _,
+        tenant: _,
+        consumer: _,
+        moved: _,
+        newest_snapshots: _,
+        scanned: _,
+        created_at: _,
+        started_at: _,
+        finished_at: _,
+        created_by: _,
         state: _,
         cancel_requested: _,
         progress: _,
         error: _,
-    } = &**job;
-    let fields = [
-        ("job", Some(Cell::value(job_id))),
-        ("kind", job.text("kind").map(Cell::new)),
-        (
-            "consumer",
-            job.text("consumer").map(|id| api.names::<Consumer>().field(&id)),
-        ),
-        ("story", job.text("story_id").map(Cell::new)),
-        ("state", Some(state(job))),
-        ("progress", Some(Cell::new(percent(job)))),
-        ("moved", Some(Cell::value(moved))),
-        (
-            "newest snapshots",
-            (*newest_snapshots > 0).then(|| Cell::value(newest_snapshots)),
-        ),
-        ("scanned", Some(Cell::value(scanned))),
+    } = job;
+    [
         ("from", from.map(Cell::time)),
         ("to", to.map(Cell::time)),
         ("of", latest.then(|| Cell::new("the last snapshots"))),
@@ -236,13 +221,40 @@ fn show(api: &Api, job: &AnyJob, json: bool) -> Result<(), Failure> {
         ("correlations", unless_empty(correlation_ids)),
         ("messages", unless_empty(message_ids)),
         ("missing", unless_empty(missing)),
-        ("created", Some(Cell::time(*created_at))),
-        ("by", Some(api.names::<Operator>().field(created_by))),
-        ("started", started_at.map(Cell::time)),
-        ("finished", finished_at.map(Cell::time)),
-        ("error", error(job)),
-        ("kill", job.kill_message_id().map(Cell::new)),
+    ]
+}
+
+fn show(api: &Api, job: &AnyJob, json: bool) -> Result<(), Failure> {
+    if json {
+        return output::answer(job.json());
+    }
+    let newest_snapshots = job.delivery.as_ref().map_or(0, |it| it.newest_snapshots);
+    let mut fields = vec![
+        ("job", Some(Cell::value(&job.job_id))),
+        ("kind", job.text("kind").map(Cell::new)),
+        (
+            "consumer",
+            job.text("consumer").map(|id| api.names::<Consumer>().field(&id)),
+        ),
+        ("story", job.text("story_id").map(Cell::new)),
+        ("state", Some(state(job))),
+        ("progress", Some(Cell::new(percent(job)))),
+        ("moved", Some(Cell::value(&job.moved))),
+        (
+            "newest snapshots",
+            (newest_snapshots > 0).then(|| Cell::value(&newest_snapshots)),
+        ),
+        ("scanned", Some(Cell::value(&job.scanned))),
     ];
+    fields.extend(job.delivery.iter().flat_map(selection_fields));
+    fields.extend([
+        ("created", Some(Cell::time(job.created_at))),
+        ("by", Some(api.names::<Operator>().field(&job.created_by))),
+        ("started", job.time("started_at").map(Cell::time)),
+        ("finished", job.time("finished_at").map(Cell::time)),
+        ("error", error(job)),
+        ("kill", job.text("kill_message_id").map(Cell::new)),
+    ]);
     let consumers = std::cell::LazyCell::new(|| api.names::<Consumer>());
     let present: Vec<_> = fields
         .into_iter()
@@ -265,7 +277,7 @@ fn wait(api: &Api, mut job: AnyJob, json: bool) -> Result<u8, Failure> {
             JobState::Done => break exit::DONE,
             JobState::Failed | JobState::Cancelled => break exit::JOB_NOT_DONE,
             // It has ended in a state that only a newer bus knows.
-            _ if job.finished_at.is_some() => break exit::JOB_NOT_DONE,
+            _ if job.time("finished_at").is_some() => break exit::JOB_NOT_DONE,
             JobState::Queued | JobState::Running => progress.update(&job),
         }
         api.pause(pause);
@@ -274,9 +286,9 @@ fn wait(api: &Api, mut job: AnyJob, json: bool) -> Result<u8, Failure> {
     };
     progress.end();
     show(api, &job, json)?;
-    if !job.delivers() {
+    let Some(job) = job.delivery else {
         return Ok(code);
-    }
+    };
     if code == exit::DONE && job.moved + job.newest_snapshots == 0 {
         output::note(&why_nothing_moved(&job, &api.carried));
         if !json {

@@ -220,17 +220,10 @@ async fn relay(args: &RelayArgs) -> Result<u8, Failure> {
         tracing::warn!(outbox = outbox.address(), "created a new outbox");
     }
     look(&outbox).await?;
-    if table.is_some() && outbox.file().is_some() {
-        // An outbox of an earlier release has no identity.
-        args.outbox.migrate(&outbox).await?;
-    }
     let table_address = table
         .as_ref()
         .map(|it| it.address.to_string())
         .unwrap_or_default();
-    if !args.no_bus && args.restore_check_seconds > 0 {
-        prepare_resends(&outbox).await;
-    }
     let receipts_listener = prepare_edi(args, &outbox, &store, &setup).await?;
 
     let targets = [setup.targets.as_slice(), &setup.unusable].concat();
@@ -496,14 +489,7 @@ async fn listen(args: &RelayArgs) -> Result<Option<TcpListener>, Failure> {
 /// Looks whether there is an outbox that can be read and written. A database that cannot be reached now may be there later: the relay waits for it.
 async fn look(outbox: &Outbox) -> Result<(), Failure> {
     let Err(error) = outbox.probe().await else {
-        if outbox.keeps_evidence().await == Ok(false)
-            && (outbox.file().is_none() || outbox.migrate().await.is_err())
-        {
-            tracing::warn!(
-                "answers are not kept, and a failover may go unnoticed: run `storybus outbox migrate` as the owner, \
-                 and GRANT SELECT, INSERT, UPDATE, DELETE ON sender_evidence, sender_database"
-            );
-        }
+        add_missing_parts(outbox).await;
         return Ok(());
     };
     let failure = settings::failed(outbox, &error);
@@ -514,14 +500,13 @@ async fn look(outbox: &Outbox) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Adds the tables for resends to an SQLite file of an earlier release. On PostgreSQL that is for the owner to do.
-async fn prepare_resends(outbox: &Outbox) {
-    if outbox.resends_after_restore().await == Ok(false)
-        && (outbox.file().is_none() || outbox.migrate().await.is_err())
-    {
+/// Brings an SQLite file of an earlier release up to date. On PostgreSQL, the relay's steps add only what they need.
+async fn add_missing_parts(outbox: &Outbox) {
+    let missing = outbox.missing_parts().await.unwrap_or_default();
+    if !missing.is_empty() && (outbox.file().is_none() || outbox.migrate().await.is_err()) {
         tracing::warn!(
-            "this relay will not resend messages after a restore of the bus: run `storybus outbox migrate` as the owner, \
-             and GRANT SELECT, INSERT, UPDATE, DELETE ON sender_buses, sender_story_epochs"
+            missing = missing.join(", "),
+            "the outbox is of an earlier release: run `storybus outbox migrate` as the owner of sender_log"
         );
     }
 }

@@ -11,6 +11,7 @@ use clap::Args;
 use clap::builder::StringValueParser;
 use clap::parser::ValueSource;
 use storybus_client::Producer;
+use storybus_outbox_admin::{AdminError, ReleaseRefusal};
 pub(super) use storybus_relay::relay::BUS;
 use storybus_sender::message::Target;
 use storybus_sender::outbox::{EnqueueError, Migrated, OperatorError, Outbox, OutboxError};
@@ -176,16 +177,17 @@ pub(super) fn failed(outbox: &Outbox, error: &OutboxError) -> Failure {
         OutboxError::Forbidden(_) => (
             exit::UNUSABLE,
             ". To make the table a role needs CREATE on the schema: run `storybus outbox migrate` as its owner, or give them the SQL of `storybus outbox schema --postgres`. \
-             A relay's role needs: GRANT SELECT, UPDATE, DELETE ON sender_log; one that enqueues: GRANT SELECT, INSERT ON sender_log and USAGE ON SEQUENCE sender_log_id",
+             A relay's role needs: GRANT SELECT, UPDATE, DELETE ON sender_log, and the rights on its other tables in docs/sender.md; one that enqueues: GRANT SELECT, INSERT ON sender_log and USAGE ON SEQUENCE sender_log_id",
         ),
         OutboxError::Database(_) => (
             exit::FAILED,
             ". Look after the database, then do the same again: nothing is sent twice for it",
         ),
         OutboxError::Stuck { .. } => (exit::FAILED, ""),
-        OutboxError::Address { .. } | OutboxError::Newer { .. } | OutboxError::Encoding { .. } => {
-            (exit::UNUSABLE, "")
-        }
+        OutboxError::Address { .. }
+        | OutboxError::Incomplete { .. }
+        | OutboxError::Newer { .. }
+        | OutboxError::Encoding { .. } => (exit::UNUSABLE, ""),
     };
     Failure::new(code, anyhow!("{at}: {error}{advice}"))
 }
@@ -212,9 +214,34 @@ pub(super) fn not_done(outbox: &Outbox, error: &OperatorError) -> Failure {
             exit::REFUSED,
             anyhow!("{error}; storybus outbox list shows which there are"),
         ),
-        OperatorError::MayRepeat { .. } | OperatorError::Final { .. } | OperatorError::UnderWay { .. } => {
-            Failure::new(exit::REFUSED, anyhow!("{error}"))
+        OperatorError::MayRepeat { .. }
+        | OperatorError::MayBeProcessed { .. }
+        | OperatorError::Final { .. }
+        | OperatorError::UnderWay { .. } => Failure::new(exit::REFUSED, anyhow!("{error}")),
+    }
+}
+
+/// Why an action of [`OutboxAdmin`](storybus_outbox_admin::OutboxAdmin) was not carried out.
+pub(super) fn action_failed(outbox: &Outbox, error: &AdminError) -> Failure {
+    let refused = |advice: &str| Failure::new(exit::REFUSED, anyhow!("{error}{advice}"));
+    match error {
+        AdminError::Refused(error) => not_done(outbox, error),
+        AdminError::NotReleased(ReleaseRefusal::Unclear(_)) => {
+            refused("\nName what the partner has not booked with --document NUMBER, or give --all.")
         }
+        AdminError::NotReleased(ReleaseRefusal::NothingMore(_)) => {
+            refused(": name another document with --document")
+        }
+        AdminError::NotReleased(_) => refused(""),
+        AdminError::Outbox(error) => failed(outbox, error),
+        AdminError::Edi(error) => Failure::new(
+            if error.is_of_database() {
+                exit::FAILED
+            } else {
+                exit::UNUSABLE
+            },
+            anyhow!("{}: {error}", outbox.address()),
+        ),
     }
 }
 

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use storybus_sender::outbox::extension::{Arg, Row};
-use storybus_sender::outbox::{ArrivalEvidence, ArrivalStatus, Conn, Entry};
+use storybus_sender::outbox::{ArrivalEvidence, ArrivalStatus, Conn, DocumentEvidence, Entry};
 
 use super::Store;
 use super::requests::{OPERATOR, PROOF};
@@ -41,6 +41,18 @@ pub struct ArrivalReport {
     pub arrival: ArrivalStatus,
     /// Empty if the message is no interchange.
     pub documents: Vec<SentDocument>,
+}
+
+impl ArrivalReport {
+    /// What it adds to the status of its message.
+    #[must_use]
+    pub fn evidence(&self) -> DocumentEvidence {
+        let unreleased = self.documents.iter().filter(|it| !it.is_released);
+        DocumentEvidence {
+            arrival: self.arrival,
+            unreleased: unreleased.map(|it| it.arrival).collect(),
+        }
+    }
 }
 
 impl SentDocument {

@@ -7,7 +7,7 @@ use http::Response;
 use storybus_edi::receiver::Recognition;
 use storybus_edi::rule;
 use storybus_sender::Key;
-use storybus_sender::outbox::State;
+use storybus_sender::outbox::{Confirmed, RowChanges, State};
 
 use crate::fixture::Fixture;
 use crate::support::{Database, INVOICE, Request, acme, damaged, on_both};
@@ -83,13 +83,11 @@ on_both!(only_an_operator_gets_a_new_id_after_a_signed_error, |database| {
     second.answer(&error).await;
     let parked = fixture.until("a", |entry| entry.state == State::Parked).await;
     assert_eq!(parked.last.rule.as_deref(), Some(rule::AS4_ERROR_SIGNAL));
-    assert!(rule::needs_operator(rule::AS4_ERROR_SIGNAL));
 
-    let outbox = &fixture.database.outbox;
-    outbox
-        .resend(&acme(), &Key::new("a").unwrap(), None)
-        .await
-        .unwrap();
+    let (changes, key) = (RowChanges(&fixture.database.outbox), Key::new("a").unwrap());
+    let refusal = changes.resend(&acme(), &key, None).await.unwrap_err();
+    assert!(refusal.needs_confirmation(), "{refusal}");
+    changes.resend(&acme(), &key, Some(Confirmed)).await.unwrap();
     let third = Request::accept(&fixture.socket).await;
     let message = fixture.receiver.open(&third.headers, third.body).await.unwrap();
     assert!(message.wire_id().starts_with("a-r2@acme.hub."), "{message:?}");

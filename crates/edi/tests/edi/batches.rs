@@ -5,7 +5,7 @@ use std::time::Duration;
 use sqlx::{Connection as _, PgConnection};
 use storybus_edi::{Checks, Error, enqueue, rule};
 use storybus_sender::outbox::extension::Session;
-use storybus_sender::outbox::{Filter, State};
+use storybus_sender::outbox::{Filter, RowChanges, State};
 use storybus_sender::ports::{Clock as _, SystemClock};
 use storybus_sender::{Key, Message, Target};
 use tokio::time::timeout;
@@ -201,9 +201,7 @@ async fn an_attempt_that_loses_a_number_to_an_open_transaction_keeps_none_of_its
     open.commit().await.unwrap();
     fixture.until("k1", |entry| entry.last.detail.is_some()).await;
     // Its next attempt would be an hour away.
-    fixture
-        .database
-        .outbox
+    RowChanges(&fixture.database.outbox)
         .resend(&acme(), &all[1].key, None)
         .await
         .unwrap();

@@ -2,7 +2,7 @@
 
 use storybus_edi::{Checks, Error, rule};
 use storybus_sender::Key;
-use storybus_sender::outbox::{AWAITING_ORIGINAL, ArrivalStatus, State};
+use storybus_sender::outbox::{AWAITING_ORIGINAL, ArrivalStatus, RowChanges, State};
 
 use crate::acknowledgments::{booked, deliver};
 use crate::fixture::Fixture;
@@ -275,7 +275,7 @@ async fn corrections_follow_their_original(fixture: Fixture) {
         arrives(&fixture, key).await;
     }
     let order = Key::new("order").unwrap();
-    outbox.confirm(&acme(), &order, None).await.unwrap();
+    RowChanges(outbox).confirm(&acme(), &order, None).await.unwrap();
     for key in ["change", "cancellation", "by-reference"] {
         arrives(&fixture, key).await;
     }

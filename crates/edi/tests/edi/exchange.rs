@@ -8,7 +8,7 @@ use sqlx::Connection as _;
 use storybus_edi::receiver::{Inbox, Recognition};
 use storybus_edi::{Wait, now, rule};
 use storybus_sender::Key;
-use storybus_sender::outbox::{Entry, State};
+use storybus_sender::outbox::{Entry, RowChanges, State};
 use storybus_sender::ports::SystemClock;
 use tokio::net::TcpListener;
 
@@ -252,7 +252,10 @@ async fn a_duplicate_after_an_http_rejection_is_no_delivery() {
     fixture.until("a", |entry| entry.state == State::Parked).await;
 
     let key = Key::new("a").unwrap();
-    fixture.database.outbox.resend(&acme(), &key, None).await.unwrap();
+    RowChanges(&fixture.database.outbox)
+        .resend(&acme(), &key, None)
+        .await
+        .unwrap();
     let mut second = Request::accept(&fixture.socket).await;
     second
         .answer(&unsigned_mdn(&first, "processed/warning: duplicate-document"))

@@ -5,7 +5,7 @@ use std::time::Duration;
 use sqlx::Connection as _;
 use storybus_edi::{Checks, enqueue, next_number};
 use storybus_sender::Message;
-use storybus_sender::outbox::{Enqueued, Filter};
+use storybus_sender::outbox::{Enqueued, Filter, RowChanges};
 
 use crate::support::{INVOICE, X12_INVOICE, acme, edifact, on_both};
 
@@ -63,7 +63,7 @@ on_both!(references_outlive_a_purge_until_they_are_released, |database| {
     let key = &messages[0].key.clone();
     store.enqueue_together(&checks, &mut messages).await.unwrap();
     assert_eq!(store.release(&acme(), key).await, Ok(0), "it is still pending");
-    database.outbox.drop(&acme(), key).await.unwrap();
+    RowChanges(&database.outbox).drop(&acme(), key).await.unwrap();
     database.outbox.advance(Duration::from_hours(8 * 24));
     assert_eq!(database.outbox.purge(Duration::ZERO).await, Ok(1));
     let (_, error) = store.enqueue_together(&checks, &mut messages).await.unwrap_err();

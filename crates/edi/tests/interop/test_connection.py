@@ -7,7 +7,7 @@ from urllib.parse import parse_qs, unquote
 
 import pytest
 from gateway import document
-from hub import Hub, psql, toml, until
+from hub import Hub, Process, psql, request, toml, until
 from server import Handler, Server
 
 SECRET = "word1/word2+[x]"
@@ -287,18 +287,25 @@ def test_answers_are_kept_and_a_refusal_after_a_doubt_parks(hub, api, request, d
     assert [it.get("status") for it in hub.show("many")["evidence"]] == [None, *[503] * 8, 201]
 
 
-def test_an_earlier_outbox_works_and_its_roles_get_the_new_tables(hub, api, postgres):
+def test_an_earlier_outbox_waits_for_its_migration_and_its_roles_get_the_new_tables(hub, api, postgres):
     rest(hub, api, memory="24h")
     hub.outbox, role = postgres, postgres.rpartition("/")[2]
     hub.insert({1: b"{}"})
-    psql(postgres, f"DROP TABLE sender_evidence, sender_database; CREATE ROLE {role} LOGIN")
+    tables = "sender_evidence, sender_database, sender_buses, sender_story_epochs, sender_identity"
+    psql(postgres, f"DROP TABLE {tables}; CREATE ROLE {role} LOGIN")
     psql(postgres, f"GRANT SELECT, UPDATE, DELETE ON sender_log TO {role}")
     psql(postgres, "REVOKE EXECUTE ON FUNCTION pg_control_system FROM PUBLIC")
     hub.outbox = limited = postgres.replace("owner@", f"{role}@")
-    assert "answers are not kept" in hub.drain()
-    assert "lacks sender_evidence, sender_database" in hub.run("outbox migrate")
+    assert "nothing is sent: run `storybus outbox migrate`" in hub.drain(1)
+    assert "lacks sender_evidence, sender_database" in hub.run("outbox migrate", 2)
+    assert json.loads(hub.run("outbox migrate --json", 2))["migrated"] == "incomplete"
+    relay = Process(hub, f"relay --partners partners.toml --no-bus --listen {hub.monitor}", "fails")
+    status, _, health = request(f"http://{hub.monitor}/healthz", method="GET")
+    assert status == 503 and b"storybus outbox migrate" in health and hub.show(1)["attempts"] == 0
     for _ in range(2):
         psql(postgres, hub.run("outbox schema --upgrade"))
+    hub.reaches(1, "delivered")
+    relay.kill()
     assert "is up to date" in hub.run("outbox migrate")
     hub.outbox = postgres
     hub.insert({2: b"{}"})

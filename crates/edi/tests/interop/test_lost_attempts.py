@@ -103,6 +103,7 @@ def test_a_restore_needs_no_rights_on_the_edi_tables(hub, postgres, tables):
     hub.insert({1: FIRST})
     hub.sql(f"CREATE ROLE {role} LOGIN")
     hub.sql(f"GRANT ALL ON sender_log, sender_evidence, sender_database TO {role}")
+    hub.sql(f"GRANT ALL ON sender_buses, sender_story_epochs, sender_identity TO {role}")
     hub.outbox = postgres.replace("owner@", f"{role}@")
     assert "1 more message is now in doubt" in hub.run("outbox restored --yes")
 

@@ -93,6 +93,8 @@ def test_rest_goes_on_without_the_tables_and_the_guides_grants_suffice(hub, peer
     hub.sql("CREATE ROLE relay LOGIN; CREATE ROLE application LOGIN")
     hub.sql("REVOKE CREATE ON SCHEMA public FROM PUBLIC")
     hub.sql("GRANT SELECT, UPDATE, DELETE ON sender_log TO relay")
+    others = "sender_evidence, sender_database, sender_buses, sender_story_epochs, sender_identity"
+    hub.sql(f"GRANT SELECT, INSERT, UPDATE, DELETE ON {others} TO relay")
     hub.outbox = postgres.replace("owner@", "relay@")
     hub.relay().logs("outbox migrate --edi")
     hub.reaches("INV-7", "delivered")

@@ -1,7 +1,7 @@
 //! What later releases have added to the outbox.
 //!
-//! Earlier programs refuse an outbox of a higher version, so these tables and triggers are optional, and
-//! have no version. `migrate`, `missing_parts` and the printed scripts all follow [`ADDITIONS`].
+//! These tables and triggers have no version, because a program of an earlier release, which may only enqueue,
+//! would refuse a higher one. `migrate`, `missing_parts` and the printed scripts all follow [`ADDITIONS`].
 
 use std::sync::LazyLock;
 
@@ -9,6 +9,8 @@ use super::conn::{Arg, Conn, Sql};
 
 /// Tables that are added together, with their triggers.
 struct Addition {
+    /// Whether a relay sends nothing without it.
+    is_required: bool,
     tables: &'static [&'static str],
     /// Creates those of the tables that are not there. The same text runs on SQLite and PostgreSQL.
     tables_sql: &'static str,
@@ -22,6 +24,7 @@ struct Addition {
 
 const ADDITIONS: [Addition; 4] = [
     Addition {
+        is_required: true,
         tables: &["sender_evidence", "sender_database"],
         tables_sql: include_str!("../../migrations/evidence.sql"),
         triggers: &["sender_log_database", "sender_log_delete", "sender_log_truncate"],
@@ -29,6 +32,7 @@ const ADDITIONS: [Addition; 4] = [
         sqlite_triggers_sql: "",
     },
     Addition {
+        is_required: true,
         tables: &["sender_buses", "sender_story_epochs"],
         tables_sql: include_str!("../../migrations/resends.sql"),
         triggers: &[],
@@ -36,6 +40,7 @@ const ADDITIONS: [Addition; 4] = [
         sqlite_triggers_sql: "",
     },
     Addition {
+        is_required: true,
         tables: &["sender_identity"],
         tables_sql: include_str!("../../migrations/identity.sql"),
         triggers: &[],
@@ -43,6 +48,7 @@ const ADDITIONS: [Addition; 4] = [
         sqlite_triggers_sql: "",
     },
     Addition {
+        is_required: false,
         tables: &[],
         tables_sql: "",
         triggers: &["sender_log_correlate"],
@@ -142,10 +148,51 @@ static MISSING: LazyLock<Sql> = LazyLock::new(|| {
     )
 });
 
-/// The names of the optional tables and triggers that are not there. Reading them needs no rights.
+/// The names of the tables and triggers that are not there. Reading them needs no rights.
 pub(super) async fn missing(conn: &mut Conn<'_>) -> Result<Vec<String>, sqlx::Error> {
     let rows = conn.rows(&MISSING, &[]).await?;
     rows.iter().map(|row| row.text(0)).collect()
+}
+
+/// The tables without which a relay sends nothing.
+pub(super) fn required_tables() -> Vec<&'static str> {
+    let required = ADDITIONS.iter().filter(|it| it.is_required);
+    required.flat_map(|it| it.tables).copied().collect()
+}
+
+/// The required tables that this role cannot write, or that belong to another outbox.
+static UNUSABLE: LazyLock<Sql> = LazyLock::new(|| {
+    Sql::each(
+        "SELECT value FROM json_each($1) WHERE value NOT IN (SELECT name FROM sqlite_master)",
+        &format!(
+            "SELECT name FROM json_array_elements_text(CAST($1 AS json)) AS name
+            WHERE {IS_OF_ANOTHER_OUTBOX} OR EXISTS (SELECT 1 FROM unnest(ARRAY['SELECT', 'INSERT', 'UPDATE', 'DELETE']) AS needed
+                WHERE NOT COALESCE(has_table_privilege(to_regclass(name), needed), false))"
+        ),
+    )
+});
+
+/// The names of the required tables and triggers that are missing, or that this role cannot use.
+pub(super) async fn unusable(conn: &mut Conn<'_>) -> Result<Vec<String>, sqlx::Error> {
+    let tables = serde_json::json!(required_tables()).to_string();
+    let replies = conn
+        .batch(&[(&UNUSABLE, &[Arg::Text(&tables)]), (&MISSING, &[])])
+        .await?;
+    let is_required_trigger = |name: &str| {
+        ADDITIONS
+            .iter()
+            .any(|it| it.is_required && it.triggers.contains(&name))
+    };
+    let mut names = Vec::new();
+    if let [tables, missing] = &replies[..] {
+        for row in &tables.rows {
+            names.push(row.text(0)?);
+        }
+        for row in &missing.rows {
+            names.extend(Some(row.text(0)?).filter(|name| is_required_trigger(name)));
+        }
+    }
+    Ok(names)
 }
 
 /// A table can lie apart from its outbox. Only its foreign key tells whose it is then.

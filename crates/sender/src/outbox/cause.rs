@@ -1,4 +1,4 @@
-//! Why a message is parked, where its rule does not say it. See [`Entry::cause`](super::Entry::cause).
+//! How a row stores its [`Cause`](super::Cause), where its rule does not say it.
 //!
 //! Earlier releases recognise a message in doubt by the one rule [`MAY_REPEAT`](super::MAY_REPEAT). So
 //! such a message keeps that rule, and its detail begins with the cause.

@@ -2,8 +2,8 @@
 
 use serde::Serialize;
 
+use super::State;
 use super::arrival::{ArrivalEvidence, ArrivalStatus};
-use super::{State, cause};
 
 /// A message in an outbox, without its payload. Times are milliseconds since 1970, by the database's clock.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -87,21 +87,6 @@ impl Entry {
     #[must_use]
     pub fn arrival(&self) -> ArrivalStatus {
         ArrivalStatus::from_findings(&self.findings())
-    }
-
-    /// Why it is parked: the rule of its last answer, or one of [`cause`]. `None` unless it is parked.
-    #[must_use]
-    pub fn cause(&self) -> Option<&str> {
-        let detail = self.last.detail.as_deref().unwrap_or_default();
-        (self.state == State::Parked).then(|| match self.last.rule.as_deref() {
-            // As release 0.4.0 wrote it.
-            Some(MAY_REPEAT) if detail.starts_with(DATABASE_CHANGED_DETAIL) => DATABASE_CHANGED,
-            Some(MAY_REPEAT) => cause::from_detail(detail).unwrap_or(MAY_REPEAT),
-            Some(rule) => rule,
-            None if self.unsure_since.is_some() => cause::NO_ANSWER,
-            None if self.last.outcome.as_deref() == Some("token_error") => cause::NO_TOKEN,
-            None => cause::UNREACHABLE,
-        })
     }
 
     /// Whether it was sent and waits for the partner's receipt, until [`due_at`](Self::due_at).

@@ -135,6 +135,17 @@ pub enum OutboxError {
     /// The database has no table `sender_log`.
     #[error("there is no outbox in this database yet: its table is made by a migration")]
     Absent,
+    /// The outbox lacks tables or triggers that a relay needs, and this role may not create or use them.
+    #[error(
+        "the outbox lacks {}, or this role may not write there, so nothing is sent: run `storybus outbox migrate` as the \
+         owner of sender_log, and on PostgreSQL GRANT SELECT, INSERT, UPDATE, DELETE ON {} to this role",
+        .missing.join(", "),
+        super::additions::required_tables().join(", ")
+    )]
+    Incomplete {
+        /// The names of those tables and triggers.
+        missing: Vec<String>,
+    },
     /// The table is of a later version of this program.
     #[error(
         "the outbox was made by a later version ({found}) than this program knows ({known}): take a newer one"
@@ -272,12 +283,29 @@ pub enum OperatorError {
         key: Key,
         /// How long ago the first attempt was that may have arrived, in whole days.
         days: u64,
-        /// The same, but at most 7. The outbox does not know how long the partner remembers a key.
-        remembers: u64,
+    },
+    /// A receipt has left open what the partner has processed.
+    #[error(
+        "the partner may have processed {key} ({rule}), so a resend can deliver it twice: ask the partner, then confirm \
+         it or resend it"
+    )]
+    MayBeProcessed {
+        /// The key.
+        key: Key,
+        /// The receipt's rule.
+        rule: String,
     },
     /// No outbox, or a database that fails.
     #[error(transparent)]
     Outbox(#[from] OutboxError),
+}
+
+impl OperatorError {
+    /// Whether the same resend succeeds with an operator's confirmation.
+    #[must_use]
+    pub fn needs_confirmation(&self) -> bool {
+        matches!(self, Self::MayRepeat { .. } | Self::MayBeProcessed { .. })
+    }
 }
 
 fn forgotten(days: u64) -> String {

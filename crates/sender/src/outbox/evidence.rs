@@ -163,7 +163,7 @@ static TRIM: LazyLock<Sql> = LazyLock::new(|| {
     ))
 });
 
-/// Whether the tables exist and this role may write them. An outbox works without them.
+/// Whether the tables exist and this role may write them. Relays need them, and other commands do not.
 pub(super) async fn is_usable(conn: &mut Conn<'_>) -> Result<bool, sqlx::Error> {
     Ok(conn.row(&USABLE, &[]).await?.is_some())
 }

@@ -76,7 +76,6 @@ static STORE: LazyLock<Sql> = LazyLock::new(|| {
 pub(crate) struct FailoverWatch {
     /// Reads the present identity, the stored one, and whether a claim is undone.
     select: Option<Sql>,
-    pub(super) has_tables: bool,
     /// Of an SQLite file, since 1970.
     created: Option<Duration>,
     seen: Option<String>,
@@ -124,13 +123,9 @@ impl FailoverWatch {
             None => server_identity(conn).await?,
         };
         self.marked_until = 0;
-        self.has_tables = evidence::is_usable(conn).await?;
-        let stored = match self.has_tables {
-            true => "(SELECT identity FROM sender_database WHERE id = 1)",
-            false => "CAST(NULL AS TEXT)",
-        };
         self.select = Some(Sql::new(&format!(
-            "SELECT {identity}, {stored}, (SELECT count(*) FROM sender_log WHERE id = $1 AND fence < $2)"
+            "SELECT {identity}, (SELECT identity FROM sender_database WHERE id = 1),
+                (SELECT count(*) FROM sender_log WHERE id = $1 AND fence < $2)"
         )));
         Ok(())
     }
@@ -161,7 +156,7 @@ impl FailoverWatch {
         let is_undone = row.int(2)? > 0 && !has_new_identity;
         let has_changed = is_undone || stored.as_ref().or(self.seen.as_ref()).is_some_and(differs);
         Ok(FailoverCheck {
-            needs_storing: self.has_tables && (has_changed || stored.is_none()),
+            needs_storing: has_changed || stored.is_none(),
             has_changed,
             is_new_to_process: has_changed || has_new_identity,
             is_undone,
@@ -242,6 +237,10 @@ pub(super) async fn check_once(
     file: Option<&Path>,
     is_restored: bool,
 ) -> Result<u64, OutboxError> {
+    // A command can read an outbox of an early release, which has stored no identity to compare with.
+    if !evidence::is_usable(&mut conn).await? {
+        return Ok(0);
+    }
     let (mut watch, mut marked) = (FailoverWatch::default(), 0);
     watch.connect(&mut conn, file).await?;
     let mut is_complete = match &watch.select {

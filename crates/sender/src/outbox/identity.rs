@@ -36,11 +36,9 @@ pub(super) async fn read(mut conn: Conn<'_>) -> Result<OutboxIdentity, OutboxErr
     })
 }
 
-/// Begins a new generation. An outbox without the table has no identity that anybody knows.
+/// Begins a new generation.
 pub(super) async fn note_restore(mut conn: Conn<'_>) -> Result<(), OutboxError> {
-    let update = Sql::new("UPDATE sender_identity SET restored_at = {now}");
-    match conn.run(&update, &[]).await.map_err(OutboxError::from) {
-        Err(OutboxError::Absent | OutboxError::Forbidden(_)) => Ok(conn.roll_back_if_open().await?),
-        updated => updated.map(drop),
-    }
+    conn.run(&Sql::new("UPDATE sender_identity SET restored_at = {now}"), &[])
+        .await?;
+    Ok(())
 }

@@ -135,6 +135,36 @@ pub(crate) async fn migrate(mut conn: Conn<'_>) -> Result<Migrated, OutboxError>
     Ok(migrated)
 }
 
+/// Adds the tables and triggers that a relay needs to an existing outbox, if this role may. Fails if any of them
+/// cannot be used afterwards.
+pub(crate) async fn require_complete(conn: &mut Conn<'_>) -> Result<(), OutboxError> {
+    let mut unusable = additions::unusable(conn).await?;
+    if unusable.is_empty() {
+        return Ok(());
+    }
+    // This fails if there is no outbox at all.
+    conn.rows(&Sql::new("SELECT 1 FROM sender_log WHERE 1 = 0"), &[])
+        .await?;
+    // A table that only lacks a grant needs no migration, which would lock the application out.
+    let missing = additions::missing(conn).await?;
+    unusable.retain(|name| missing.contains(name));
+    let mut tries = 0;
+    while !unusable.is_empty() {
+        begin_migration(conn).await?;
+        match add_if_allowed(conn, &unusable).await {
+            Ok(_) => {
+                conn.commit().await?;
+                break;
+            }
+            Err(error) => wait_for_tables(conn, error, &mut tries).await?,
+        }
+    }
+    match additions::unusable(conn).await? {
+        missing if missing.is_empty() => Ok(()),
+        missing => Err(OutboxError::Incomplete { missing }),
+    }
+}
+
 /// Runs SQL that creates tables next to the outbox, in one transaction.
 pub(super) async fn create_tables(mut conn: Conn<'_>, sql: &'static str) -> Result<(), OutboxError> {
     let mut tries = 0;
@@ -196,7 +226,8 @@ async fn migrate_locked(conn: &mut Conn<'_>) -> Result<Migrated, OutboxError> {
             .await?;
         }
     }
-    let has_added = add_optional_parts(conn).await?;
+    let missing = additions::missing(conn).await?;
+    let has_added = add_if_allowed(conn, &missing).await?;
     Ok(match found {
         0 => Migrated::Made,
         _ if found < known() || has_added => Migrated::Updated,
@@ -204,14 +235,13 @@ async fn migrate_locked(conn: &mut Conn<'_>) -> Result<Migrated, OutboxError> {
     })
 }
 
-/// Whether it has added the optional tables and triggers. A role that may not create them goes on without them.
-async fn add_optional_parts(conn: &mut Conn<'_>) -> Result<bool, OutboxError> {
-    let missing = additions::missing(conn).await?;
+/// Returns whether it has added these tables and triggers. It adds none if this role may not create them.
+async fn add_if_allowed(conn: &mut Conn<'_>, missing: &[String]) -> Result<bool, OutboxError> {
     if missing.is_empty() {
         return Ok(false);
     }
     lock::part(conn).await?;
-    let created = additions::add(conn, &missing).await.map_err(Trouble::from);
+    let created = additions::add(conn, missing).await.map_err(Trouble::from);
     lock::end_part(conn, created.is_ok()).await?;
     match created {
         Err(trouble) if trouble.is_forbidden() => Ok(false),

@@ -36,6 +36,7 @@ pub(crate) mod resends;
 mod rotation;
 mod row_security;
 mod state;
+mod status;
 pub(crate) mod step;
 pub(crate) mod story_tables;
 #[cfg(feature = "postgres")]
@@ -50,6 +51,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
 use storybus_protocol::restore::NewestRestore;
+use storybus_protocol::time::Millis;
 use tokio::sync::{Mutex, Notify};
 
 #[cfg(feature = "postgres")]
@@ -66,15 +68,19 @@ pub use entry::{
 pub use error::{EnqueueError, OperatorError, OutboxError, Trouble};
 pub use evidence::{EvidenceRecord, PartnerResponse};
 pub use identity::OutboxIdentity;
+pub(crate) use migrate::require_complete;
 pub use migrate::{Database, Migrated, schema, upgrade_schema};
 pub(crate) use place::Own;
 pub use state::State;
+pub use status::{
+    Action, BUS, Cause, DocumentEvidence, MessageStatus, OpenAction, ResendRisk, Situation, UNCLEAR_RECEIPTS,
+};
 pub use story_tables::PurgeReport;
 
 use crate::message::{Key, Message, Target};
 use address::Address;
 use place::Place;
-use resends::{BusRecord, LostPage};
+use resends::{BusRecord, LostMessage, LostPage};
 use story_tables::{StoryPosition, StoryTable};
 
 /// How long a bus remembers a key: what may have arrived longer ago is resent only with an operator's confirmation, and nothing that is final is
@@ -124,6 +130,39 @@ macro_rules! at_desk {
         }
         result
     }};
+}
+
+/// The changes of one row that an operator's actions end in. They obey the row's [`MessageStatus`], but know no
+/// EDI acknowledgments. So programs call `OutboxAdmin` of the crate `storybus-outbox-admin`, which applies those first.
+#[derive(Debug, Clone, Copy)]
+pub struct RowChanges<'a>(pub &'a Outbox);
+
+impl RowChanges<'_> {
+    /// Makes a parked message pending again, with all its rounds. A pending one becomes due, and goes on in its round.
+    pub async fn resend(
+        self,
+        target: &Target,
+        key: &Key,
+        confirmed: Option<Confirmed>,
+    ) -> Result<(), OperatorError> {
+        at_desk!(self.0, conn => operator::resend(conn, target, key, confirmed, self.0.offset()))?;
+        self.0.wake();
+        Ok(())
+    }
+
+    /// Marks a parked or pending message as delivered.
+    pub async fn confirm(self, target: &Target, key: &Key, note: Option<&str>) -> Result<(), OperatorError> {
+        at_desk!(self.0, conn => operator::confirm(conn, target, key, note, self.0.offset()))?;
+        self.0.wake();
+        Ok(())
+    }
+
+    /// Marks a parked or pending message as refused.
+    pub async fn drop(self, target: &Target, key: &Key) -> Result<(), OperatorError> {
+        at_desk!(self.0, conn => operator::drop(conn, target, key, self.0.offset()))?;
+        self.0.wake();
+        Ok(())
+    }
 }
 
 impl Outbox {
@@ -189,15 +228,9 @@ impl Outbox {
     }
 
     /// The names of the tables and triggers that [`migrate`](Self::migrate) would add. It leaves them out
-    /// if this role may not create them, since the outbox works without them.
+    /// if this role may not create them. A program can enqueue without them.
     pub async fn missing_parts(&self) -> Result<Vec<String>, OutboxError> {
         Ok(at_desk!(self, conn => additions::missing(&mut { conn }))?)
-    }
-
-    /// Whether this role can keep answers, and the database's identity for [`notice_failover`](Self::notice_failover).
-    /// If not, the owner has to [`migrate`](Self::migrate) or to grant rights. Everything else works without that.
-    pub async fn keeps_evidence(&self) -> Result<bool, OutboxError> {
-        Ok(at_desk!(self, conn => evidence::is_usable(&mut { conn }))?)
     }
 
     /// A sentence for people if PostgreSQL's row-level security may hide messages from this role. No call
@@ -215,12 +248,14 @@ impl Outbox {
     /// Notes that the database may have lost attempts: every pending or parked message may have arrived.
     /// Returns how many were not in doubt before.
     pub async fn mark_restored(&self) -> Result<u64, OutboxError> {
+        at_desk!(self, conn => migrate::require_complete(&mut { conn }))?;
         at_desk!(self, conn => identity::note_restore(conn))?;
         at_desk!(self, conn => failover::check_once(conn, self.file(), true))
     }
 
     /// Which outbox this is. It [notices a failover](Self::notice_failover) first.
     pub async fn identity(&self) -> Result<OutboxIdentity, OutboxError> {
+        at_desk!(self, conn => migrate::require_complete(&mut { conn }))?;
         self.notice_failover().await?;
         at_desk!(self, conn => identity::read(conn))
     }
@@ -232,13 +267,6 @@ impl Outbox {
             Err(OutboxError::Absent | OutboxError::Forbidden(_)) => Ok(Vec::new()),
             listed => listed,
         }
-    }
-
-    /// Marks a parked or pending message as delivered, because the partner says that it has it. Its group goes on.
-    pub async fn confirm(&self, target: &Target, key: &Key, note: Option<&str>) -> Result<(), OperatorError> {
-        at_desk!(self, conn => operator::confirm(conn, target, key, note, self.offset()))?;
-        self.wake();
-        Ok(())
     }
 
     /// Looks whether a relay can work here: the table is there, and this program may read and write it. Changes nothing.
@@ -291,30 +319,15 @@ impl Outbox {
         at_desk!(self, conn => operator::list(conn, filter, limit, self.offset()))
     }
 
-    /// At most 1,000 of the messages that were delivered to a target at or after `since`, in milliseconds since
-    /// 1970, oldest first. `after` is 0, or the number of the last message of the previous page.
-    pub async fn delivered_since(
+    /// The next messages that were delivered to a bus at or after `since`. `after` is 0, or the number of the last
+    /// message of the previous page.
+    pub(crate) async fn delivered_since(
         &self,
-        target: &Target,
-        since: i64,
+        target: &str,
+        since: Millis,
         after: i64,
-    ) -> Result<Vec<Entry>, OutboxError> {
-        at_desk!(self, conn => operator::delivered_since(conn, target, since, after, self.offset()))
-    }
-
-    /// The epochs that a bus gave the snapshots among these messages, by the messages' numbers. A resend names them.
-    pub async fn story_epochs(&self, messages: &[Entry]) -> Result<BTreeMap<i64, u64>, OutboxError> {
-        let ids = messages.iter().map(|message| message.id);
-        let (Some(first), Some(last)) = (ids.clone().min(), ids.max()) else {
-            return Ok(BTreeMap::new());
-        };
-        Ok(at_desk!(self, conn => resends::story_epochs(conn, first, last))?)
-    }
-
-    /// Whether relays with this role resend messages after a restore of the bus. If not, the owner has to
-    /// [`migrate`](Self::migrate) or to grant rights. Everything else works without that.
-    pub async fn resends_after_restore(&self) -> Result<bool, OutboxError> {
-        Ok(at_desk!(self, conn => resends::is_usable(&mut { conn }))?)
+    ) -> Result<Vec<LostMessage>, OutboxError> {
+        at_desk!(self, conn => resends::delivered_since(conn, target, since, after, self.offset()))
     }
 
     pub(crate) async fn bus_record(&self, target: &str) -> Result<BusRecord, OutboxError> {
@@ -360,21 +373,6 @@ impl Outbox {
         at_desk!(self, conn => operator::payload(conn, target, key))
     }
 
-    /// Makes a parked message pending again: due at once, before all later ones of its group, with all its rounds before it and the same bytes and key.
-    /// One that is pending and that no relay is sending is made due at once, and goes on in its round.
-    ///
-    /// What may have arrived longer ago than the partner remembers is resent only with the confirmation: it may be taken a second time.
-    pub async fn resend(
-        &self,
-        target: &Target,
-        key: &Key,
-        confirmed: Option<Confirmed>,
-    ) -> Result<(), OperatorError> {
-        at_desk!(self, conn => operator::resend(conn, target, key, confirmed, self.offset()))?;
-        self.wake();
-        Ok(())
-    }
-
     /// Refuses a pending message that cannot have arrived. Returns whether it was still such a message.
     #[cfg(feature = "relay")]
     pub(crate) async fn refuse_unsent(
@@ -385,13 +383,6 @@ impl Outbox {
         detail: &str,
     ) -> Result<bool, OperatorError> {
         at_desk!(self, conn => operator::refuse_unsent(conn, (target, key), rule, detail, self.offset()))
-    }
-
-    /// Refuses a message in the operator's name: a parked one, or a pending one that no relay is sending. Its key stays known, and its group goes on.
-    pub async fn drop(&self, target: &Target, key: &Key) -> Result<(), OperatorError> {
-        at_desk!(self, conn => operator::drop(conn, target, key, self.offset()))?;
-        self.wake();
-        Ok(())
     }
 
     /// How the outbox stands. It counts every row, so ask every few seconds rather than for every message.

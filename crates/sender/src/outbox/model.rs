@@ -10,7 +10,7 @@ use proptest::test_runner::{Config, TestRunner, contextualize_config};
 
 use super::step::{self, Claim, Step, Want};
 use super::write::Turn;
-use super::{Confirmed, EnqueueError, Enqueued, Filter, OperatorError, Outbox, State};
+use super::{Confirmed, EnqueueError, Enqueued, Filter, OperatorError, Outbox, RowChanges, State};
 use crate::answer::{About, Answer, Left, Outcome, Retry};
 use crate::message::{Group, Key, Message, PayloadHash, Target};
 use crate::relay::attempt::settle;
@@ -363,8 +363,7 @@ impl World {
     }
 
     async fn resend(&mut self, key: usize, confirmed: bool) {
-        let result = self
-            .outbox
+        let result = RowChanges(&self.outbox)
             .resend(&target(), &name(key), confirmed.then_some(Confirmed))
             .await;
         let now = self.model.now;
@@ -393,7 +392,7 @@ impl World {
     }
 
     async fn drop(&mut self, key: usize) {
-        let result = self.outbox.drop(&target(), &name(key)).await;
+        let result = RowChanges(&self.outbox).drop(&target(), &name(key)).await;
         let now = self.model.now;
         match (self.model.rows.get_mut(&key), result) {
             (None, Err(OperatorError::NotFound { .. })) => {}

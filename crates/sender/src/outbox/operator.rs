@@ -3,19 +3,19 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use storybus_protocol::time::Millis;
+
 use super::byte_limit::within_byte_limit;
 use super::conn::{Arg, Conn, Row, Sql};
 use super::enqueue::{parse_hash, parse_state};
-use super::entry::{
-    Confirmed, Count, Entry, Filter, LastAnswer, MAY_REPEAT, RULE_CONFIRMED, RULE_DROPPED, Stats,
-};
+use super::entry::{Confirmed, Count, Entry, Filter, LastAnswer, RULE_CONFIRMED, RULE_DROPPED, Stats};
 use super::error::{OperatorError, OutboxError};
 use super::evidence::{self, NewEvidence};
 use super::lock::{self, Lock};
 use super::migrate;
 use super::step::{UNTIL_RELEASED, target_names};
 use super::write::{self, Image, Last, Turn};
-use super::{FAR, MEMORY, State};
+use super::{FAR, MessageStatus, ResendRisk, State};
 use crate::answer::{Answer, Left};
 use crate::message::{Key, Target};
 
@@ -215,25 +215,6 @@ pub(crate) async fn list(
         .collect()
 }
 
-pub(crate) async fn delivered_since(
-    mut conn: Conn<'_>,
-    target: &Target,
-    since: i64,
-    after: i64,
-    offset: i64,
-) -> Result<Vec<Entry>, OutboxError> {
-    let sql = Sql::new(&format!(
-        "SELECT {COLUMNS} FROM sender_log WHERE id IN (SELECT c.id FROM sender_log AS c
-            WHERE c.state = 'delivered' AND c.id > $3 AND c.target || '' = $1 AND c.finished_at >= $2 ORDER BY c.id LIMIT {MOST})
-         ORDER BY id"
-    ));
-    let args = [Arg::Text(target.as_str()), Arg::Int(since), Arg::Int(after)];
-    let rows = conn.rows(&sql, &args).await?;
-    rows.iter()
-        .map(|row| Ok(Found::read(row, offset)?.entry))
-        .collect()
-}
-
 /// The statement of a list. It chooses by the indexes, which hold no payloads, and reads the table for what it has chosen alone.
 pub(super) fn listing(filter: &Filter, limit: usize) -> (Sql, Vec<Arg<'_>>) {
     let mut args = vec![Arg::Int(i64::try_from(limit).unwrap_or(MOST).clamp(1, MOST))];
@@ -295,19 +276,16 @@ pub(crate) async fn resend(
     offset: i64,
 ) -> Result<(), OperatorError> {
     let found = lock_unfinished(&mut conn, target, key, offset).await?;
-    let age = found
-        .entry
-        .unsure_since
-        .map(|since| Duration::from_millis(unsigned(found.now.saturating_sub(since))));
-    let forgotten = found.entry.last.rule.as_deref() == Some(MAY_REPEAT);
-    if let (Some(age), None) = (age, confirmed)
-        && (age >= MEMORY || forgotten)
-    {
-        const DAY: u64 = 24 * 3600;
-        return Err(OperatorError::MayRepeat {
-            key: key.clone(),
-            days: age.as_secs() / DAY,
-            remembers: MEMORY.min(age).as_secs() / DAY,
+    let risk = MessageStatus::of(&found.entry, None, Millis(found.now)).resend_risk;
+    let may_have_arrived = risk.is_some() || found.entry.unsure_since.is_some();
+    if let (Some(risk), None) = (risk, confirmed) {
+        let key = key.clone();
+        return Err(match risk {
+            ResendRisk::NotRecognised { age } => OperatorError::MayRepeat {
+                key,
+                days: age.as_secs() / (24 * 3600),
+            },
+            ResendRisk::UnclearReceipt(rule) => OperatorError::MayBeProcessed { key, rule },
         });
     }
     // What is pending goes on in its round, only sooner.
@@ -328,9 +306,8 @@ pub(crate) async fn resend(
         },
         ..found.image()
     };
-    let statement = confirmed
-        .and(age)
-        .map(|_| "resent it, although it may have arrived");
+    let statement =
+        (confirmed.is_some() && may_have_arrived).then_some("resent it, although it may have arrived");
     commit_change(conn, image, statement, found.now).await
 }
 

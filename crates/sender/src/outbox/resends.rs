@@ -11,25 +11,19 @@ use serde::Serialize;
 use storybus_client::resend::{KnownRestore, PublishReceipt};
 use storybus_protocol::batch::MAX_LINES;
 use storybus_protocol::restore::{NewestRestore, RESEND_MARGIN, RESEND_REACH};
+use storybus_protocol::time::Millis;
 
-use super::additions::IS_OF_ANOTHER_OUTBOX;
-use super::conn::{Arg, Conn, Sql};
+use super::additions::unusable;
+use super::conn::{Arg, Conn, Row, Sql};
 use super::entry::RULE_CONFIRMED;
+use super::error::OutboxError;
 use super::lock::{self, Lock};
+use super::migrate::require_complete;
 use super::write::rows;
 use crate::message::PayloadHash;
 
 /// How many epochs a purge looks at in one statement.
 const PURGED_AT_ONCE: i64 = 5_000;
-
-static USABLE: LazyLock<Sql> = LazyLock::new(|| {
-    Sql::each(
-        "SELECT 1 WHERE (SELECT count(*) FROM sqlite_master WHERE name IN ('sender_buses', 'sender_story_epochs')) = 2",
-        &format!("SELECT 1 FROM unnest(ARRAY['sender_buses', 'sender_story_epochs']) AS name,
-            unnest(ARRAY['SELECT', 'INSERT', 'UPDATE', 'DELETE']) AS needed
-        HAVING bool_and(COALESCE(has_table_privilege(to_regclass(name), needed), false) AND NOT {IS_OF_ANOTHER_OUTBOX})"),
-    )
-});
 
 /// An outbox without a row may have deliveries of an earlier release, which count as this workspace's.
 static ADOPT_WORKSPACE: LazyLock<Sql> = LazyLock::new(|| {
@@ -68,17 +62,30 @@ static END_CLAIMS: LazyLock<Sql> = LazyLock::new(|| {
     )
 });
 
-static LOST: LazyLock<Sql> = LazyLock::new(|| {
+/// The next deliveries to the bus `$1` since the time `$2`, after the id `$3`, for which `condition` holds. The last
+/// column says whether one is within the reach of a resend, which `$4` adds to the database's time.
+fn deliveries(condition: &str) -> Sql {
     Sql::new(&format!(
-        "SELECT l.id, l.key, l.payload, l.payload_hash, e.story_epoch
+        "SELECT l.id, l.key, l.payload, l.payload_hash, e.story_epoch,
+            CAST(CASE WHEN COALESCE(l.unsure_since, l.finished_at) > {{now}} + $4 THEN 1 ELSE 0 END AS BIGINT)
          FROM sender_log AS l LEFT JOIN sender_story_epochs AS e ON e.target = l.target AND e.key = l.key
          WHERE l.id IN (SELECT c.id FROM sender_log AS c
-            WHERE c.state = 'delivered' AND c.id > $3 AND c.target || '' = $1 AND c.finished_at >= $2
-              AND COALESCE(c.unsure_since, c.finished_at) > {{now}} + $4 AND COALESCE(c.last_rule, '') <> '{RULE_CONFIRMED}'
+            WHERE c.state = 'delivered' AND c.id > $3 AND c.target || '' = $1 AND c.finished_at >= $2 {condition}
             ORDER BY c.id LIMIT {MAX_LINES})
          ORDER BY l.id"
     ))
+    .bound()
+}
+
+/// What a relay resends by itself.
+static LOST: LazyLock<Sql> = LazyLock::new(|| {
+    deliveries(&format!(
+        "AND COALESCE(c.unsure_since, c.finished_at) > {{now}} + $4 AND COALESCE(c.last_rule, '') <> '{RULE_CONFIRMED}'"
+    ))
 });
+
+/// What an operator's resend looks at.
+static DELIVERED: LazyLock<Sql> = LazyLock::new(|| deliveries(""));
 
 /// The deliveries of the lost period that [`LOST`] leaves out. Those beyond the reach of a resend are not among them,
 /// because the bus knows when its backup is that old.
@@ -104,11 +111,31 @@ pub(crate) struct BusRecord {
 
 /// A delivered message that the bus may have lost.
 pub(crate) struct LostMessage {
-    id: i64,
+    pub(crate) id: i64,
     pub(crate) key: String,
-    /// `None`: the stored bytes do not have their hash.
-    pub(crate) envelope: Option<Vec<u8>>,
+    /// Its bytes, or why it must not be resent.
+    pub(crate) envelope: Result<Vec<u8>, &'static str>,
     pub(crate) story_epoch: Option<u64>,
+}
+
+impl LostMessage {
+    /// Reads a row of [`deliveries`].
+    fn read(row: &Row) -> Result<Self, sqlx::Error> {
+        let (payload, hash) = (row.bytes(2)?, row.bytes_or_null(3)?);
+        let envelope = if row.int(5)? == 0 {
+            Err("it may have arrived more than 7 days ago, so the bus would not know it")
+        } else if hash.is_some_and(|hash| hash != PayloadHash::of(&payload).0) {
+            Err("the stored payload does not have its SHA-256; check the database's disk")
+        } else {
+            Ok(payload)
+        };
+        Ok(Self {
+            id: row.int(0)?,
+            key: row.text(1)?,
+            envelope,
+            story_epoch: row.int_or_null(4)?.map(i64::unsigned_abs),
+        })
+    }
 }
 
 /// The next messages of a resend. Without any, the resend is complete.
@@ -134,18 +161,10 @@ fn millis(span: Duration) -> i64 {
     i64::try_from(span.as_millis()).unwrap_or(i64::MAX)
 }
 
-/// Whether the tables exist and this role may write them. An outbox works without them.
-pub(super) async fn is_usable(conn: &mut Conn<'_>) -> Result<bool, sqlx::Error> {
-    Ok(conn.row(&USABLE, &[]).await?.is_some())
-}
-
-/// The known restore of each target that has one. `None` without the tables.
+/// The known restore of each target that has one.
 pub(crate) async fn known_restores(
     conn: &mut Conn<'_>,
-) -> Result<Option<BTreeMap<String, KnownRestore>>, sqlx::Error> {
-    if !is_usable(conn).await? {
-        return Ok(None);
-    }
+) -> Result<BTreeMap<String, KnownRestore>, sqlx::Error> {
     let select = Sql::new("SELECT target, workspace, known_restore FROM sender_buses");
     let mut known = BTreeMap::new();
     for row in conn.rows(&select, &[]).await? {
@@ -154,7 +173,7 @@ pub(crate) async fn known_restores(
             KnownRestore::new(row.text(1)?, row.int(2)?.unsigned_abs()),
         );
     }
-    Ok(Some(known))
+    Ok(known)
 }
 
 /// Stores the receipts of these messages, in the transaction that settles them.
@@ -250,16 +269,8 @@ pub(super) async fn next_page(
             Arg::Int(record.resend_after_id),
             reach,
         ];
-        for row in conn.rows(&LOST.bound(), &args).await? {
-            let hash = row.bytes_or_null(3)?;
-            let is_whole =
-                |bytes: &Vec<u8>| hash.as_ref().is_none_or(|hash| *hash == PayloadHash::of(bytes).0);
-            messages.push(LostMessage {
-                id: row.int(0)?,
-                key: row.text(1)?,
-                envelope: Some(row.bytes(2)?).filter(is_whole),
-                story_epoch: row.int_or_null(4)?.map(i64::unsigned_abs),
-            });
+        for row in conn.rows(&LOST, &args).await? {
+            messages.push(LostMessage::read(&row)?);
         }
         // Another relay that has completed the resend has counted them.
         if messages.is_empty()
@@ -303,31 +314,29 @@ pub(super) async fn note_sent(
     conn.commit().await
 }
 
-/// The epochs of the delivered messages with ids in this range, by their ids.
-pub(super) async fn story_epochs(
+/// The next page of an operator's resend, which keeps no record of how far it is.
+pub(super) async fn delivered_since(
     mut conn: Conn<'_>,
-    first_id: i64,
-    last_id: i64,
-) -> Result<BTreeMap<i64, u64>, sqlx::Error> {
-    let mut epochs = BTreeMap::new();
-    if is_usable(&mut conn).await? {
-        let select = Sql::new(
-            "SELECT l.id, e.story_epoch FROM sender_log AS l CROSS JOIN sender_story_epochs AS e
-             WHERE l.id BETWEEN $1 AND $2 AND e.target = l.target AND e.key = l.key",
-        );
-        for row in conn
-            .rows(&select, &[Arg::Int(first_id), Arg::Int(last_id)])
-            .await?
-        {
-            epochs.insert(row.int(0)?, row.int(1)?.unsigned_abs());
-        }
-    }
-    Ok(epochs)
+    target: &str,
+    since: Millis,
+    after_id: i64,
+    offset: i64,
+) -> Result<Vec<LostMessage>, OutboxError> {
+    require_complete(&mut conn).await?;
+    let reach = Arg::Int(offset - millis(RESEND_REACH));
+    let args = [Arg::Text(target), Arg::Int(since.0), Arg::Int(after_id), reach];
+    let rows = conn.rows(&DELIVERED, &args).await?;
+    Ok(rows.iter().map(LostMessage::read).collect::<Result<_, _>>()?)
 }
 
 /// Deletes the epochs of messages that are gone. It reads the table once, in short statements.
 pub(super) async fn purge_epochs(mut conn: Conn<'_>) -> Result<(), sqlx::Error> {
-    if !is_usable(&mut conn).await? {
+    // A purge also works on an outbox that no relay of this release has completed.
+    if unusable(&mut conn)
+        .await?
+        .iter()
+        .any(|name| name == "sender_story_epochs")
+    {
         return Ok(());
     }
     let next = format!(

@@ -14,6 +14,7 @@ mod observer;
 mod pages;
 mod policy;
 mod probe;
+mod republish;
 mod resend;
 mod stale_saves;
 mod target;
@@ -30,6 +31,7 @@ use std::time::Duration;
 pub use goal::{Fate, Sent};
 pub use observer::{Attempted, Ended, Observer, ResendEvent, StepTaken, Unobserved};
 pub use policy::{OnNo, OnSender, Policy, Rounds, SoFar, Verdict};
+pub use republish::{RepublishError, RepublishOutcome, Republished, republish_since};
 pub use target::{Outage, SenderRefusal, TargetChange, TargetCondition, Targets};
 
 use storybus_protocol::time::Millis;

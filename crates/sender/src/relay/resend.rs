@@ -3,23 +3,15 @@
 //! Until the outbox knows the bus's newest restore, the bus refuses its new messages. So it is enough to
 //! store that restore last: whichever relays run or die meanwhile, no new message overtakes a lost one.
 
-use storybus_client::resend::{KnownRestore, ResentMessage};
-use storybus_client::{Error, Producer, Rejection};
+use storybus_client::resend::KnownRestore;
+use storybus_client::{Error, Producer};
 use storybus_protocol::restore::NewestRestore;
-use storybus_protocol::rule;
 
 use super::Relay;
 use super::observer::ResendEvent;
+use super::republish::{RepublishOutcome, Republished, republish};
 use crate::outbox::OutboxError;
 use crate::outbox::resends::LostPage;
-
-/// The rules by which the bus has a later snapshot of the story, or has erased the story.
-const OVERTAKEN: [&str; 4] = [
-    rule::STORY_ERASED,
-    rule::SEQUENCE_NUMBER_NOT_INCREASING,
-    rule::UPDATED_AT_BACKWARDS,
-    rule::MESSAGE_SUPERSEDED,
-];
 
 /// Why a resend has stopped. The next one continues it.
 #[derive(Debug, thiserror::Error)]
@@ -44,14 +36,6 @@ impl ResendError {
             error => Self::Bus(error),
         }
     }
-}
-
-/// Whether the bus itself has refused this message alone, so that the resend goes on with the next.
-fn is_about_message(rejection: &Rejection) -> bool {
-    matches!(rejection.status, 400 | 403 | 409 | 413)
-        && !rejection.violations.is_empty()
-        && !rejection.has(rule::PRODUCER_NOT_REGISTERED)
-        && !rejection.has(rule::REQUEST_INVALID)
 }
 
 impl Relay {
@@ -135,33 +119,19 @@ impl Relay {
         restore: &KnownRestore,
     ) -> Result<u64, Error> {
         let mut not_resent = 0;
-        let mut skip = |key: &str, reason: &str| {
-            not_resent += 1;
-            self.observer
-                .resend(target, &ResendEvent::Skipped { key, reason });
-        };
-        let mut keys = Vec::new();
-        let mut messages = Vec::new();
-        for message in &page.messages {
-            match &message.envelope {
-                Some(envelope) => {
-                    keys.push(&message.key);
-                    messages.push(ResentMessage::new(envelope, message.story_epoch));
+        republish(
+            bus,
+            &page.messages,
+            Some(restore),
+            |Republished { key, outcome, .. }| {
+                if let RepublishOutcome::Failed(reason) = &outcome {
+                    not_resent += 1;
+                    self.observer
+                        .resend(target, &ResendEvent::Skipped { key, reason });
                 }
-                None => skip(&message.key, "the stored payload does not have its SHA-256"),
-            }
-        }
-        // The results end early only after an error that ends this function.
-        for (key, result) in keys.into_iter().zip(bus.resend(&messages, Some(restore)).await) {
-            match result {
-                Ok(_) => {}
-                Err(Error::Rejected(rejection)) if OVERTAKEN.iter().any(|rule| rejection.has(rule)) => {}
-                Err(Error::Rejected(rejection)) if is_about_message(&rejection) => {
-                    skip(key, &rejection.summary())
-                }
-                Err(error) => return Err(error),
-            }
-        }
+            },
+        )
+        .await?;
         Ok(not_resent)
     }
 }

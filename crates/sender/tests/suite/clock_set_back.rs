@@ -3,7 +3,7 @@
 use std::future::pending;
 use std::time::Duration;
 
-use storybus_sender::outbox::{Outbox, State};
+use storybus_sender::outbox::{Outbox, RowChanges, State};
 use storybus_sender::relay::Fate;
 use storybus_sender::relay::Limits;
 
@@ -72,7 +72,7 @@ on_both! {
         slow.has_got(2).await;
         dying.kill().await;
         // An operator need not wait for it.
-        db.outbox.drop(&target(), &key("b")).await.expect("dropped");
+        RowChanges(&db.outbox).drop(&target(), &key("b")).await.expect("dropped");
         let (partner, recorder) = (Partner::new(), Recorder::new());
         let relay = Running::start(db.relay(&partner, &recorder));
         // By now it is somebody's for a lease at most, and not before that is over anybody else's.

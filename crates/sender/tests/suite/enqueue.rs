@@ -6,7 +6,7 @@ use std::task::Poll;
 
 use sqlx::postgres::{PgPool, PgPoolOptions};
 use storybus_sender::message::{Key, Message, PayloadHash, Target};
-use storybus_sender::outbox::{EnqueueError, Enqueued, State, enqueue};
+use storybus_sender::outbox::{EnqueueError, Enqueued, RowChanges, State, enqueue};
 
 use crate::support::{Caller, Db, message, of_group, on_both};
 
@@ -33,7 +33,7 @@ on_both! {
         let first = db.outbox.enqueue(&message("a")).await.expect("enqueued");
         let again = db.outbox.enqueue(&message("a")).await.expect("known");
         assert_eq!(again, Enqueued::Known { id: first.id(), state: State::Pending });
-        db.outbox.drop(&message("a").target, &message("a").key).await.expect("dropped");
+        RowChanges(&db.outbox).drop(&message("a").target, &message("a").key).await.expect("dropped");
         let after = db.outbox.enqueue(&message("a")).await.expect("known");
         assert_eq!(after, Enqueued::Known { id: first.id(), state: State::Refused });
     }

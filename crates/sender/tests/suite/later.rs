@@ -4,7 +4,7 @@ use std::future::pending;
 use std::time::Duration;
 
 use storybus_sender::answer::Answer;
-use storybus_sender::outbox::State;
+use storybus_sender::outbox::{RowChanges, State};
 use storybus_sender::relay::Limits;
 use storybus_sender::relay::{Fate, Policy, Rounds};
 
@@ -113,7 +113,7 @@ on_both! {
         db.caller().await.run("UPDATE sender_log SET rounds_since = enqueued_at - 25 * 3600000").await;
         db.caller().await.run("UPDATE sender_log SET attempts = 100 WHERE key = 'blocked'").await;
         let relay = db.relay(&partner, &recorder).concurrency(1);
-        db.outbox.confirm(&target(), &key("taken"), None).await.expect("delivered");
+        RowChanges(&db.outbox).confirm(&target(), &key("taken"), None).await.expect("delivered");
         let relay = Running::start(relay);
         db.while_time_passes(recorder.ended(2)).await;
         relay.stop().await;
@@ -135,7 +135,7 @@ on_both! {
         assert_eq!((db.state("a1").await, partner.got().len()), (State::Pending, 2), "nothing is parked for it");
         // Whoever comes then sends it, and an operator need not wait.
         partner.always(None);
-        db.outbox.resend(&target(), &key("a1"), None).await.expect("due at once");
+        RowChanges(&db.outbox).resend(&target(), &key("a1"), None).await.expect("due at once");
         let recorder = Recorder::new();
         let relay = Running::start(db.relay(&partner, &recorder));
         recorder.ended(2).await;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use storybus_sender::message::Message;
-use storybus_sender::outbox::{Enqueued, State};
+use storybus_sender::outbox::{Enqueued, RowChanges, State};
 use storybus_sender::relay::Limits;
 use storybus_sender::relay::{OnNo, Policy, Rounds};
 
@@ -46,7 +46,7 @@ on_both! {
             let entry = db.show(name).await;
             assert_eq!((entry.state, entry.attempts, entry.waiting), (State::Pending, 0, true), "{name}");
         }
-        db.outbox.resend(&target(), &key("a0"), None).await.expect("resent");
+        RowChanges(&db.outbox).resend(&target(), &key("a0"), None).await.expect("resent");
         recorder.ended(9).await;
         relay.stop().await;
         let line: Vec<_> = partner.keys().into_iter().filter(|key| key.starts_with('a')).collect();
@@ -62,7 +62,7 @@ on_both! {
         db.enqueue(&of_group("a", "a1")).await;
         let relay = Running::start(db.relay(&partner, &recorder).policy(policy).limits(limits));
         recorder.ended(1).await;
-        db.outbox.drop(&target(), &key("a0")).await.expect("dropped");
+        RowChanges(&db.outbox).drop(&target(), &key("a0")).await.expect("dropped");
         recorder.ended(2).await;
         relay.stop().await;
         let dropped = db.show("a0").await;
@@ -86,7 +86,7 @@ on_both! {
         recorder.ended(3).await;
         assert_eq!((db.state("a0").await, db.state("a2").await), (State::Parked, State::Delivered));
         assert_eq!(db.outbox.stats().await.expect("counted").held_groups, 0);
-        db.outbox.resend(&target(), &key("a0"), None).await.expect("resent");
+        RowChanges(&db.outbox).resend(&target(), &key("a0"), None).await.expect("resent");
         recorder.ended(4).await;
         relay.stop().await;
         assert_eq!(db.state("a0").await, State::Delivered);
@@ -104,7 +104,7 @@ on_both! {
         recorder.ended(1).await;
         // a1 is under way, at the partner's closed gate.
         partner.has_got(2).await;
-        db.outbox.resend(&target(), &key("a0"), None).await.expect("resent");
+        RowChanges(&db.outbox).resend(&target(), &key("a0"), None).await.expect("resent");
         partner.open(10);
         recorder.ended(5).await;
         relay.stop().await;

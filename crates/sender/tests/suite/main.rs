@@ -9,6 +9,7 @@ mod database;
 mod defaults;
 mod enqueue;
 mod inbox;
+mod incomplete;
 mod journal;
 mod large_rows;
 mod later;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use storybus_sender::message::Message;
-use storybus_sender::outbox::{Confirmed, Enqueued, Filter, OperatorError, State};
+use storybus_sender::outbox::{Confirmed, Enqueued, Filter, OperatorError, RowChanges, State};
 use storybus_sender::relay::Limits;
 use storybus_sender::relay::Policy;
 
@@ -41,7 +41,7 @@ on_both! {
         }
         relay(&db, &partner, 3).await;
         db.enqueue(&message("pending")).await;
-        let resend = async |name: &str| db.outbox.resend(&target(), &key(name), None).await;
+        let resend = async |name: &str| RowChanges(&db.outbox).resend(&target(), &key(name), None).await;
         assert!(matches!(resend("delivered").await, Err(OperatorError::Final { state: State::Delivered, .. })));
         assert!(matches!(resend("refused").await, Err(OperatorError::Final { state: State::Refused, .. })));
         assert!(matches!(resend("nobody").await, Err(OperatorError::NotFound { .. })));
@@ -67,13 +67,13 @@ on_both! {
         db.advance(DAY * 6);
         assert_eq!(db.state("unsure").await, State::Parked);
         db.advance(DAY);
-        let error = db.outbox.resend(&target(), &key("unsure"), None).await.expect_err("it asks first");
-        assert!(matches!(error, OperatorError::MayRepeat { days: 7, remembers: 7, .. }), "{error:?}");
+        let error = RowChanges(&db.outbox).resend(&target(), &key("unsure"), None).await.expect_err("it asks first");
+        assert!(matches!(error, OperatorError::MayRepeat { days: 7, .. }), "{error:?}");
         assert!(error.to_string().contains("a second time"), "{error}");
         assert_eq!(db.state("unsure").await, State::Parked);
         // Of the other one nothing can have arrived.
-        db.outbox.resend(&target(), &key("sure"), None).await.expect("resent");
-        db.outbox.resend(&target(), &key("unsure"), Some(Confirmed)).await.expect("resent");
+        RowChanges(&db.outbox).resend(&target(), &key("sure"), None).await.expect("resent");
+        RowChanges(&db.outbox).resend(&target(), &key("unsure"), Some(Confirmed)).await.expect("resent");
         relay(&db, &partner, 2).await;
         assert_eq!((db.state("unsure").await, db.state("sure").await), (State::Delivered, State::Delivered));
     }
@@ -85,12 +85,12 @@ on_both! {
         relay(&db, &partner, 1).await;
         let since = db.show("a").await.unsure_since;
         db.advance(ALMOST_A_WEEK);
-        db.outbox.resend(&target(), &key("a"), None).await.expect("resent");
+        RowChanges(&db.outbox).resend(&target(), &key("a"), None).await.expect("resent");
         relay(&db, &partner, 1).await;
         assert_eq!(db.show("a").await.unsure_since, since, "the first that may have arrived counts");
         db.advance(Duration::from_mins(10));
         assert!(matches!(
-            db.outbox.resend(&target(), &key("a"), None).await,
+            RowChanges(&db.outbox).resend(&target(), &key("a"), None).await,
             Err(OperatorError::MayRepeat { days: 7, .. })
         ));
     }
@@ -102,21 +102,21 @@ on_both! {
         db.enqueue(&of_group("g", "c")).await;
         let running = Running::start(db.relay(&partner, &recorder));
         partner.has_got(1).await;
-        assert!(matches!(db.outbox.drop(&target(), &key("a")).await, Err(OperatorError::UnderWay { .. })));
-        db.outbox.drop(&target(), &key("b")).await.expect("dropped");
+        assert!(matches!(RowChanges(&db.outbox).drop(&target(), &key("a")).await, Err(OperatorError::UnderWay { .. })));
+        RowChanges(&db.outbox).drop(&target(), &key("b")).await.expect("dropped");
         partner.open(10);
         recorder.ended(2).await;
         running.stop().await;
         assert_eq!(partner.keys(), ["a", "c"]);
         for (name, state) in [("a", State::Delivered), ("b", State::Refused)] {
-            let error = db.outbox.drop(&target(), &key(name)).await.expect_err("final");
+            let error = RowChanges(&db.outbox).drop(&target(), &key(name)).await.expect_err("final");
             assert!(matches!(error, OperatorError::Final { state: found, .. } if found == state), "{error:?}");
         }
         // Not looked at by any relay yet.
         db.enqueue(&of_group("g", "d")).await;
-        db.outbox.drop(&target(), &key("d")).await.expect("dropped");
+        RowChanges(&db.outbox).drop(&target(), &key("d")).await.expect("dropped");
         assert_eq!(db.state("d").await, State::Refused);
-        assert!(matches!(db.outbox.drop(&target(), &key("nobody")).await, Err(OperatorError::NotFound { .. })));
+        assert!(matches!(RowChanges(&db.outbox).drop(&target(), &key("nobody")).await, Err(OperatorError::NotFound { .. })));
     }
 
     async fn lists_filter_and_go_on_where_they_stopped(db) {
@@ -202,7 +202,7 @@ on_both! {
         let running = Running::start(db.relay(&partner, &recorder).limits(limits));
         recorder.attempted(1).await;
         crate::relay::until_due(&db, "a").await;
-        db.outbox.resend(&target(), &key("a"), None).await.expect("due at once");
+        RowChanges(&db.outbox).resend(&target(), &key("a"), None).await.expect("due at once");
         recorder.ended(1).await;
         assert_eq!((db.state("a").await, db.show("a").await.attempts), (State::Delivered, 2));
         running.stop().await;
@@ -211,7 +211,7 @@ on_both! {
         db.enqueue(&message("b")).await;
         let running = Running::start(db.relay(&slow, &recorder));
         slow.has_got(1).await;
-        assert!(matches!(db.outbox.resend(&target(), &key("b"), None).await, Err(OperatorError::UnderWay { .. })));
+        assert!(matches!(RowChanges(&db.outbox).resend(&target(), &key("b"), None).await, Err(OperatorError::UnderWay { .. })));
         slow.open(1);
         recorder.ended(1).await;
         running.stop().await;

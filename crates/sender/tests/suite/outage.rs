@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use storybus_sender::answer::{Answer, Left};
-use storybus_sender::outbox::{MAY_REPEAT, State, cause};
+use storybus_sender::outbox::{Cause, MAY_REPEAT, State, cause};
 use storybus_sender::ports::Clock as _;
 use storybus_sender::transport::connection::prevent_retry;
 use tokio::sync::Semaphore;
@@ -224,7 +224,7 @@ on_both! {
             ("gateway", "http.502"),
         ] {
             let entry = db.show(key).await;
-            assert_eq!((entry.state, entry.cause(), entry.last.rule.as_deref()), (State::Parked, Some(expected), Some(MAY_REPEAT)));
+            assert_eq!((entry.state, Cause::of(&entry).as_ref().map(Cause::as_str), entry.last.rule.as_deref()), (State::Parked, Some(expected), Some(MAY_REPEAT)));
         }
     }
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use storybus_sender::answer::{Answer, Left};
-use storybus_sender::outbox::State;
+use storybus_sender::outbox::{RowChanges, State};
 use storybus_sender::relay::Limits;
 use storybus_sender::relay::{OnSender, Policy};
 
@@ -177,7 +177,7 @@ on_both! {
             relay.stop().await;
             let renewed: Vec<_> = partner.got().iter().map(|got| got.new_credentials).collect();
             assert_eq!(renewed, tried, "{max_attempts}");
-            db.outbox.drop(&message(&name).target, &message(&name).key).await.expect("dropped");
+            RowChanges(&db.outbox).drop(&message(&name).target, &message(&name).key).await.expect("dropped");
         }
     }
 }

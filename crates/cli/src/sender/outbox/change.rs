@@ -3,8 +3,9 @@
 use clap::Args;
 use serde_json::{Map, Value, json};
 use storybus_edi::Store;
-use storybus_sender::message::{Key, Target};
-use storybus_sender::outbox::{OperatorError, Outbox, State};
+use storybus_outbox_admin::{AdminError, OutboxAdmin};
+use storybus_sender::message::Key;
+use storybus_sender::outbox::{OperatorError, Outbox};
 
 use super::show::{elsewhere, key, targets, with_key};
 use super::{Confirmation, TargetArgs};
@@ -12,7 +13,7 @@ use crate::exit::{self, Failure};
 use crate::output;
 use crate::output::json::plain;
 use crate::sender::edi;
-use crate::sender::settings::{self, BUS, failed, not_done};
+use crate::sender::settings::{self, action_failed, failed};
 
 #[derive(Debug, Args)]
 pub(crate) struct DropArgs {
@@ -39,32 +40,6 @@ pub(crate) struct ConfirmArgs {
     yes: Confirmation,
 }
 
-/// The EDI tables, if the outbox has them and the target may use them.
-pub(super) async fn edi_store(outbox: &Outbox, target: &Target) -> Option<Store> {
-    let store = Store::new(outbox.clone());
-    (target.as_str() != BUS && store.probe().await != Err(storybus_edi::Error::NoTables)).then_some(store)
-}
-
-/// Applies stored acknowledgments first, so that no command acts against them. Returns whether they
-/// have delivered the message.
-pub(super) async fn reconcile(
-    outbox: &Outbox,
-    store: Option<&Store>,
-    target: &Target,
-    key: &Key,
-) -> Result<bool, Failure> {
-    if let Some(store) = store
-        && let Ok(entry) = outbox.show(target, key).await
-        && !entry.state.is_final()
-    {
-        return store
-            .reconcile(&entry)
-            .await
-            .map_err(|error| edi::failed(&outbox.address(), &error));
-    }
-    Ok(false)
-}
-
 /// The outcome of a command for each of its keys.
 #[derive(Debug, Default)]
 pub(super) struct Done {
@@ -83,6 +58,21 @@ impl Done {
         }
         self.not_done
             .push(json!({"key": key.as_str(), "message": error.to_string()}));
+    }
+
+    /// Notes the result of an action. A failure of the database ends the command.
+    fn note(
+        &mut self,
+        outbox: &Outbox,
+        (key, typed): (&Key, &str),
+        result: Result<(), AdminError>,
+    ) -> Result<(), Failure> {
+        match result {
+            Ok(()) => self.done.push(key.as_str().to_owned()),
+            Err(AdminError::Refused(error)) => self.not((key, typed), &error),
+            Err(error) => return Err(action_failed(outbox, &error)),
+        }
+        Ok(())
     }
 
     /// Prints it; the code. `what` is what the others have become by `verb`.
@@ -134,14 +124,9 @@ pub(super) async fn drop(args: &DropArgs, outbox: &Outbox, json: bool) -> Result
         several => format!("drop {} messages: they are never sent", several.len()),
     };
     output::confirm(&what, args.yes.yes)?;
-    let (mut done, store) = (Done::default(), edi_store(outbox, &target).await);
+    let (mut done, admin) = (Done::default(), OutboxAdmin::new(outbox.clone()));
     for (key, typed) in keys.iter().zip(&args.keys) {
-        reconcile(outbox, store.as_ref(), &target, key).await?;
-        match outbox.drop(&target, key).await {
-            Ok(()) => done.done.push(key.as_str().to_owned()),
-            Err(error @ OperatorError::Outbox(_)) => return Err(not_done(outbox, &error)),
-            Err(error) => done.not((key, typed), &error),
-        }
+        done.note(outbox, (key, typed), admin.drop(&target, key).await)?;
     }
     done.end(outbox, json, ("drop", "refused: dropped")).await
 }
@@ -161,31 +146,9 @@ pub(super) async fn confirm(args: &ConfirmArgs, outbox: &Outbox, json: bool) -> 
         ),
     };
     output::confirm(&what, args.yes.yes)?;
-    let (mut done, store) = (Done::default(), edi_store(outbox, &target).await);
+    let (mut done, admin) = (Done::default(), OutboxAdmin::new(outbox.clone()));
     for (key, typed) in keys.iter().zip(&args.keys) {
-        let mut result = match reconcile(outbox, store.as_ref(), &target, key).await? {
-            true => Ok(()),
-            false => outbox.confirm(&target, key, note).await,
-        };
-        if let (
-            Err(OperatorError::Final {
-                state: State::Delivered,
-                ..
-            }),
-            Some(store),
-        ) = (&result, &store)
-            && store
-                .confirm_documents(&target, key, note)
-                .await
-                .map_err(|error| edi::failed(&outbox.address(), &error))?
-        {
-            result = Ok(());
-        }
-        match result {
-            Ok(()) => done.done.push(key.as_str().to_owned()),
-            Err(error @ OperatorError::Outbox(_)) => return Err(not_done(outbox, &error)),
-            Err(error) => done.not((key, typed), &error),
-        }
+        done.note(outbox, (key, typed), admin.confirm(&target, key, note).await)?;
     }
     done.end(outbox, json, ("confirm", "delivered: confirmed")).await
 }

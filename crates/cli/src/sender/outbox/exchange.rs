@@ -109,14 +109,6 @@ impl Exchange {
         cells
     }
 
-    /// Whether a document that is not released has this status.
-    pub(super) fn has_open(&self, arrival: ArrivalStatus) -> bool {
-        self.report
-            .documents
-            .iter()
-            .any(|it| it.arrival == arrival && !it.is_released)
-    }
-
     pub(super) fn fields(&self) -> Vec<(&str, Cell)> {
         let history = &self.history;
         let spent = match self.resend_id {

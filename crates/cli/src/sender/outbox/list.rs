@@ -4,8 +4,11 @@ use clap::{Args, ValueEnum};
 use serde_json::{Value, json};
 use storybus_core::domain::time::Millis;
 use storybus_edi::Rejection;
+use storybus_outbox_admin::OutboxAdmin;
 use storybus_sender::Key;
-use storybus_sender::outbox::{ArrivalStatus, Entry, Filter, MAY_REPEAT, Outbox, State};
+use storybus_sender::outbox::{
+    Action, ArrivalStatus, Cause, Entry, Filter, MessageStatus, Outbox, Situation, State,
+};
 
 use super::documents;
 use super::unmatched::{self, UnmatchedFilter};
@@ -13,7 +16,7 @@ use crate::exit::{self, Failure};
 use crate::output::quoted;
 use crate::output::{self, Cell, Table, Tone};
 use crate::sender::edi;
-use crate::sender::settings::{self, BUS, failed, not_done};
+use crate::sender::settings::{self, BUS, action_failed, failed, not_done};
 
 /// The most rows of one question to the outbox.
 const PAGE: usize = 1_000;
@@ -101,7 +104,7 @@ async fn select(
         entries.extend(
             page.into_iter()
                 .filter(|entry| !only_awaiting || entry.awaits_receipt())
-                .filter(|entry| args.cause.is_none() || entry.cause() == args.cause.as_deref()),
+                .filter(|entry| args.cause.is_none() || cause(entry) == args.cause),
         );
         if entries.len() > most {
             more = true;
@@ -242,37 +245,52 @@ pub(super) async fn run(args: &ListArgs, outbox: &Outbox, carried: &str, json: b
             format!("storybus outbox show {key}{target}{carried}"),
             "why it is parked",
         )];
-        steps.extend(advice(parked, parked.arrival(), carried));
+        let status = OutboxAdmin::new(outbox.clone()).status(parked).await;
+        let status = status.map_err(|error| action_failed(outbox, &error))?;
+        steps.extend(advice(parked, &status, carried));
         output::next(&steps)?;
     }
     Ok(exit::DONE)
 }
 
-/// What an operator can do with a parked message.
-pub(super) fn advice(entry: &Entry, arrival: ArrivalStatus, carried: &str) -> Vec<(String, &'static str)> {
-    let command = |verb: &str| {
-        format!(
-            "storybus outbox {verb} {}{}{carried}",
-            quoted(&entry.key),
-            flag(&entry.target)
+/// The commands for the actions that the status advises, each with its situation.
+pub(super) fn advice(entry: &Entry, status: &MessageStatus, carried: &str) -> Vec<(String, &'static str)> {
+    let (key, target) = (quoted(&entry.key), flag(&entry.target));
+    let advised = status
+        .actions
+        .iter()
+        .filter_map(|it| Some((it.action, it.advised_if?)));
+    let step = |(action, situation)| {
+        let verb = match action {
+            Action::Resend => "resend",
+            Action::Confirm => "confirm",
+            Action::Drop => "drop",
+            Action::Release => "release",
+        };
+        let (document, when) = match situation {
+            Situation::CauseCorrected => ("", "send it again, once the cause is mended"),
+            Situation::PartnerHasIt => ("", "if the partner says that it has it"),
+            Situation::PartnerLacksIt => ("", "only if the partner says that it has not"),
+            Situation::NotWanted => ("", "never send it; its group goes on"),
+            Situation::Acknowledged => ("", "the partner has acknowledged it"),
+            Situation::DocumentsRejected => ("", "end the alert about the rejected documents"),
+            Situation::DocumentNotBooked => (
+                " --document NUMBER",
+                "for each that the partner says it has not booked",
+            ),
+            Situation::OtherDocumentsBooked => ("", "then, for the others"),
+        };
+        (
+            format!("storybus outbox {verb} {key}{document}{target}{carried}"),
+            when,
         )
     };
-    let is_recognised = entry.target == BUS && entry.last.rule.as_deref() != Some(MAY_REPEAT);
-    let drop = (command("drop"), "never send it; its group goes on");
-    match arrival {
-        ArrivalStatus::Accepted | ArrivalStatus::Rejected => {
-            vec![(command("confirm"), "the partner has acknowledged it")]
-        }
-        ArrivalStatus::MayHaveArrived if !is_recognised => vec![
-            (command("confirm"), "if the partner says that it has it"),
-            (command("resend"), "only if the partner says that it has not"),
-            drop,
-        ],
-        ArrivalStatus::MayHaveArrived | ArrivalStatus::NotArrived => vec![
-            (command("resend"), "send it again, once the cause is mended"),
-            drop,
-        ],
-    }
+    advised.map(step).collect()
+}
+
+/// The name of a parked message's cause.
+pub(super) fn cause(entry: &Entry) -> Option<String> {
+    Cause::of(entry).map(|cause| cause.as_str().to_owned())
 }
 
 fn nothing(args: &ListArgs) -> String {
@@ -300,7 +318,7 @@ pub(super) fn document(entry: &Entry) -> Value {
     if let Some(name) = documents::file_name(entry) {
         document["file_name"] = name.into();
     }
-    if let Some(cause) = entry.cause() {
+    if let Some(cause) = cause(entry) {
         document["cause"] = cause.into();
     }
     for member in [
@@ -348,7 +366,7 @@ pub(super) fn last_answer(entry: &Entry) -> String {
     let words: Vec<String> = [
         last.status.map(|status| status.to_string()),
         last.outcome.clone().filter(|_| last.rule.is_none()),
-        entry.cause().or(last.rule.as_deref()).map(str::to_owned),
+        cause(entry).or_else(|| last.rule.clone()),
     ]
     .into_iter()
     .flatten()

@@ -85,7 +85,8 @@ Example:
     /// Create the outbox's table, or bring it up to date
     #[command(after_help = "\
 On SQLite `storybus send` does this by itself. On PostgreSQL it needs a role that may create tables;
-`send` and `relay` need no such role. Running it again changes nothing.
+`send` and `relay` need no such role. Running it again changes nothing. It exits with 2 if the outbox
+lacks a part that this role may not create.
 
 Example:
   storybus outbox migrate")]
@@ -121,6 +122,9 @@ the pauses of a relay with --partners, and a restart those of any relay.
 When the partner may have received the message, and may have forgotten its key since (a bus: after
 7 days), the command asks first, or needs --yes. The command says when an AS2 or AS4 message gets a
 new id, which the partner cannot recognise as a repetition.
+
+After a failover, a restore or a lost outbox, the later messages of an order group are in doubt too,
+and would be parked one after another. --include-pending resends them with the parked ones.
 
 With --delivered-since, the command itself publishes, with the producer's credentials. It counts the
 messages that were new to the bus, known, or overtaken by a later snapshot. It can be repeated.

@@ -1,15 +1,16 @@
 //! `storybus outbox number` and `storybus outbox release`.
 
-use anyhow::anyhow;
 use clap::Args;
 use serde_json::json;
 use storybus_edi::{Error, ReleaseScope, Store};
+use storybus_outbox_admin::OutboxAdmin;
 use storybus_sender::message::Key;
 use storybus_sender::outbox::{ArrivalStatus, Outbox};
 
 use super::Confirmation;
 use crate::exit::{self, Failure};
 use crate::output;
+use crate::sender::settings::action_failed;
 use crate::sender::{edi, settings};
 
 #[derive(Debug, Args)]
@@ -90,19 +91,17 @@ pub(super) async fn release(args: &ReleaseArgs, outbox: &Outbox, json: bool) -> 
         return super::unmatched::release(&target, args.yes.yes, outbox, json).await;
     };
     let key = Key::new(key.as_str()).map_err(Failure::unusable)?;
-    let entry = outbox.show(&target, &key).await;
-    let rejections = edi::rejections(outbox).await?;
-    let is_rejected = rejections
-        .iter()
-        .any(|it| it.target == args.target && it.key == key.as_str());
+    let (admin, failed) = (OutboxAdmin::new(outbox.clone()), |error| {
+        action_failed(outbox, &error)
+    });
     let which = match (&args.document[..], args.all) {
         ([], false) => key.to_string(),
         ([], true) => format!("all documents of {key}"),
         (numbers, _) => numbers.join(", "),
     };
-    let doubt = match entry.as_ref().map(|entry| entry.arrival()) {
-        Ok(ArrivalStatus::Accepted) if !is_rejected => ", which has arrived and is not rejected",
-        Ok(ArrivalStatus::MayHaveArrived) => ", which may have arrived",
+    let doubt = match admin.release_risk(&target, &key).await.map_err(failed)? {
+        Some(ArrivalStatus::Accepted) => ", which has arrived and is not rejected",
+        Some(ArrivalStatus::MayHaveArrived) => ", which may have arrived",
         _ => "",
     };
     output::confirm(
@@ -115,33 +114,7 @@ pub(super) async fn release(args: &ReleaseArgs, outbox: &Outbox, json: bool) -> 
         (false, []) => ReleaseScope::Rejected,
         (false, numbers) => ReleaseScope::Documents(numbers),
     };
-    let released = match Store::new(outbox.clone())
-        .release_documents(&target, &key, scope)
-        .await
-    {
-        Err(error @ Error::Refused { .. }) => {
-            return Err(Failure::new(
-                exit::REFUSED,
-                anyhow!(
-                    "{error}\nName what the partner has not booked with --document NUMBER, or give --all."
-                ),
-            ));
-        }
-        released => released.map_err(|error| edi::failed(&outbox.address(), &error))?,
-    };
-    let is_settled = is_rejected && entry.as_ref().is_ok_and(|entry| entry.state.is_final());
-    if released.references == 0 && !is_settled {
-        let why = match entry {
-            Ok(entry) if !entry.state.is_final() => {
-                anyhow!("{key} is {} and may still be sent: drop it first", entry.state)
-            }
-            _ if released.kept > 0 => {
-                anyhow!("nothing more of {key} is released: name another document with --document")
-            }
-            _ => anyhow!("no reference is reserved for the message {key} to {target}"),
-        };
-        return Err(Failure::new(exit::REFUSED, why));
-    }
+    let released = admin.release(&target, &key, scope).await.map_err(failed)?;
     if json {
         output::value(
             &json!({"released": released.references, "documents": released.documents, "kept": released.kept}),

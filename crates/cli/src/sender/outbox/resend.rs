@@ -7,11 +7,14 @@ use std::sync::Arc;
 use anyhow::anyhow;
 use clap::Args;
 use serde_json::json;
-use storybus_edi::{Partner, ResendId, Store, rule};
+use storybus_edi::{Partner, ResendId, Store};
+use storybus_outbox_admin::{AdminError, OutboxAdmin};
 use storybus_sender::message::{Key, Target};
-use storybus_sender::outbox::{Confirmed, Entry, Filter, OperatorError, Outbox, State};
+use storybus_sender::outbox::{
+    Cause, Confirmed, DATABASE_CHANGED, Entry, Filter, OperatorError, Outbox, State,
+};
 
-use super::change::{Done, edi_store, reconcile};
+use super::change::Done;
 use super::list::flag;
 use super::outlook::{self, RelaySettingsArgs};
 use super::show::key;
@@ -21,11 +24,13 @@ use crate::output;
 use crate::output::json::plain;
 use crate::output::times::Time;
 use crate::sender::edi;
-use crate::sender::settings::{self, BUS, failed, not_done};
+use crate::sender::settings::{self, BUS, action_failed, failed, not_done};
 use crate::settings::BusArgs;
 
 /// How many parked messages are looked up at once.
 const PAGE: usize = 500;
+/// How many pending messages in doubt the text names.
+const SHOWN: usize = 20;
 
 #[derive(Debug, Args)]
 pub(crate) struct ResendArgs {
@@ -42,6 +47,9 @@ pub(crate) struct ResendArgs {
     /// Resend only the target's parked messages with this cause, as `outbox list` shows it; repeatable
     #[arg(long, value_name = "RULE")]
     cause: Vec<String>,
+    /// With --cause sender.database_changed, also resend the pending messages that the same change has put in doubt
+    #[arg(long, requires = "cause")]
+    include_pending: bool,
     /// Publish again what was delivered to the bus since this time, at most 7 days ago: after a restore of the bus
     #[arg(long, value_name = "TIME", conflicts_with_all = ["keys", "all_parked", "cause"])]
     delivered_since: Option<Time>,
@@ -58,8 +66,10 @@ pub(crate) struct ResendArgs {
 /// One run of the command.
 struct Resend<'a> {
     outbox: &'a Outbox,
+    admin: OutboxAdmin,
     target: Target,
-    store: Option<Store>,
+    /// Whether the target is a partner, and the outbox has the EDI tables.
+    may_be_edi: bool,
     partner: Option<Arc<Partner>>,
     yes: bool,
     done: Done,
@@ -67,6 +77,8 @@ struct Resend<'a> {
     new_ids: BTreeMap<String, String>,
     /// Whether settings that the command has not seen decide the id of a message.
     has_open_ids: bool,
+    /// Whether it has resent a message that was parked after a failover or a restore.
+    follows_database_change: bool,
 }
 
 pub(super) async fn run(
@@ -79,20 +91,27 @@ pub(super) async fn run(
     if let Some(since) = &args.delivered_since {
         return super::republish::run(outbox, &target, since, &args.bus, json).await;
     }
-    let store = edi_store(outbox, &target).await;
+    let may_be_edi = target.as_str() != BUS
+        && Store::new(outbox.clone()).probe().await != Err(storybus_edi::Error::NoTables);
     let mut resend = Resend {
         outbox,
-        partner: match store {
-            Some(_) => args.settings.edi_partner(target.as_str())?,
-            None => None,
+        admin: OutboxAdmin::new(outbox.clone()),
+        partner: match may_be_edi {
+            true => args.settings.edi_partner(target.as_str())?,
+            false => None,
         },
         target,
-        store,
+        may_be_edi,
         yes: args.yes.yes,
         done: Done::default(),
         new_ids: BTreeMap::new(),
         has_open_ids: false,
+        follows_database_change: false,
     };
+    if args.include_pending {
+        // These go first, or a running relay would park the next one of each group meanwhile.
+        resend.pending_in_doubt(&args.cause).await?;
+    }
     let mut parked_elsewhere = BTreeMap::new();
     if args.keys.is_empty() {
         resend.parked(&args.cause, json).await?;
@@ -107,6 +126,13 @@ pub(super) async fn run(
         resend.named(typed).await?;
     }
     let waiting = resend.waiting().await;
+    let in_doubt = resend.left_in_doubt().await;
+    if !in_doubt.is_empty() {
+        resend
+            .done
+            .members
+            .insert("pending_in_doubt".to_owned(), json!(in_doubt));
+    }
     let members = [
         ("parked_elsewhere", json!(parked_elsewhere)),
         ("new_ids", json!(resend.new_ids)),
@@ -129,15 +155,16 @@ pub(super) async fn run(
         )));
     }
     resend.print_outlook(&waiting, carried).await;
+    resend.print_left_in_doubt(&in_doubt, carried);
     Ok(code)
 }
 
 impl Resend<'_> {
     /// Call it before the resend: a running relay builds the new request at once.
     async fn ids(&self, entries: &[Entry]) -> Result<Vec<Option<ResendId>>, Failure> {
-        match self.store {
-            Some(_) => outlook::resend_ids(self.outbox, entries, self.partner.as_deref()).await,
-            None => Ok(vec![None; entries.len()]),
+        match self.may_be_edi {
+            true => outlook::resend_ids(self.outbox, entries, self.partner.as_deref()).await,
+            false => Ok(vec![None; entries.len()]),
         }
     }
 
@@ -156,6 +183,60 @@ impl Resend<'_> {
         }
     }
 
+    /// The pending messages that a failover or a restore has put in doubt.
+    async fn pending_in_doubt(&mut self, causes: &[String]) -> Result<(), Failure> {
+        if !causes.iter().any(|cause| cause == DATABASE_CHANGED) {
+            return Err(Failure::unusable(format_args!(
+                "--include-pending needs --cause {DATABASE_CHANGED}: no other cause affects messages before their turn"
+            )));
+        }
+        let entries = self.admin.pending_in_doubt(&self.target).await;
+        let entries = entries.map_err(|error| action_failed(self.outbox, &error))?;
+        let what = format!(
+            "state that {} has none of the messages in doubt, and resend them",
+            self.target
+        );
+        output::confirm(&what, self.yes)?;
+        self.yes = true;
+        for (entry, id) in entries.iter().zip(self.ids(&entries).await?) {
+            self.one(entry, id).await?;
+        }
+        Ok(())
+    }
+
+    /// The keys of the pending messages that will be parked for the same cause as the resent ones.
+    async fn left_in_doubt(&self) -> Vec<String> {
+        if !self.follows_database_change {
+            return Vec::new();
+        }
+        // A failure of this must not hide what was resent.
+        let entries = self
+            .admin
+            .pending_in_doubt(&self.target)
+            .await
+            .unwrap_or_default();
+        Vec::from_iter(entries.into_iter().map(|entry| entry.key))
+    }
+
+    fn print_left_in_doubt(&self, keys: &[String], carried: &str) {
+        if keys.is_empty() {
+            return;
+        }
+        let mut names = keys[..keys.len().min(SHOWN)].join(", ");
+        if keys.len() > SHOWN {
+            names += &format!(" and {} more, which --json lists", keys.len() - SHOWN);
+        }
+        let count = output::count(keys.len() as u64, "pending message is", "pending messages are");
+        output::note(&plain(&format!(
+            "{count} in doubt for the same cause, and will be parked in turn: {names}"
+        )));
+        output::note(&plain(&format!(
+            "If {} has none of them: storybus outbox resend --cause {DATABASE_CHANGED} --include-pending --yes{}{carried}",
+            self.target,
+            flag(self.target.as_str())
+        )));
+    }
+
     /// All parked messages of the target, or those with these causes.
     async fn parked(&mut self, causes: &[String], json: bool) -> Result<(), Failure> {
         let mut filter = Filter {
@@ -172,7 +253,9 @@ impl Resend<'_> {
             };
             filter.after = Some(last.id);
             for (entry, id) in page.iter().zip(self.ids(&page).await?) {
-                let cause = entry.cause().unwrap_or_default().to_owned();
+                let cause = Cause::of(entry)
+                    .map(|it| it.as_str().to_owned())
+                    .unwrap_or_default();
                 if causes.is_empty() || causes.contains(&cause) {
                     self.one(entry, id).await?;
                 } else {
@@ -194,37 +277,23 @@ impl Resend<'_> {
     async fn one(&mut self, entry: &Entry, id: Option<ResendId>) -> Result<(), Failure> {
         let (outbox, target) = (self.outbox, &self.target);
         let key = Key::new(entry.key.as_str()).map_err(|error| Failure::from(anyhow!(error)))?;
-        reconcile(outbox, self.store.as_ref(), target, &key).await?;
         let new_id = match id {
             Some(ResendId::New(reason)) => format!(" (it gets a new id, because {reason})"),
             _ => String::new(),
         };
         let mut confirmed = self.yes.then_some(Confirmed);
-        if !self.yes
-            && let Some(rule) = parked_by_partner(outbox, target, &key).await?
-        {
-            let risk = format!(
-                "the partner may have processed {key} ({rule}), so a resend can deliver it twice{new_id}"
-            );
-            if !confirms_resend(&risk) {
-                let message = format!("{risk}: ask the partner, then confirm it or resend it with --yes");
-                self.done
-                    .not_done
-                    .push(json!({"key": key.as_str(), "message": message}));
-                return Ok(());
-            }
-            confirmed = Some(Confirmed);
-        }
-        let mut result = outbox.resend(target, &key, confirmed).await;
-        if let Err(error @ OperatorError::MayRepeat { .. }) = &result
+        let mut result = self.admin.resend(target, &key, confirmed).await;
+        if let Err(AdminError::Refused(error)) = &result
+            && error.needs_confirmation()
             && confirms_resend(&format!("{error}{new_id}"))
         {
             confirmed = Some(Confirmed);
-            result = outbox.resend(target, &key, confirmed).await;
+            result = self.admin.resend(target, &key, confirmed).await;
         }
         match result {
             Ok(()) => {
                 self.done.done.push(entry.key.clone());
+                self.follows_database_change |= Cause::of(entry) == Some(Cause::DatabaseChanged);
                 // A message that stays in doubt keeps its request.
                 match id.filter(|_| confirmed.is_some() || entry.unsure_since.is_none()) {
                     Some(ResendId::New(reason)) => {
@@ -234,14 +303,14 @@ impl Resend<'_> {
                     _ => {}
                 }
             }
-            Err(error @ OperatorError::Outbox(_)) => return Err(not_done(outbox, &error)),
-            Err(error @ OperatorError::MayRepeat { .. }) => {
+            Err(AdminError::Refused(error)) if error.needs_confirmation() => {
                 let message = format!("{error} with --yes{new_id}");
                 self.done
                     .not_done
                     .push(json!({"key": key.as_str(), "message": message}));
             }
-            Err(error) => self.done.not((&key, &entry.key), &error),
+            Err(AdminError::Refused(error)) => self.done.not((&key, &entry.key), &error),
+            Err(error) => return Err(action_failed(outbox, &error)),
         }
         Ok(())
     }
@@ -265,7 +334,7 @@ impl Resend<'_> {
         let entry = self.outbox.show(&self.target, &key(text, &self.target)?).await;
         let entry = entry.map_err(|error| not_done(self.outbox, &error))?;
         match outlook::first_of_group(self.outbox, &entry).await? {
-            None if self.store.is_some() => edi::awaited_original(self.outbox, &entry).await,
+            None if self.may_be_edi => edi::awaited_original(self.outbox, &entry).await,
             first => Ok(first),
         }
     }
@@ -317,22 +386,6 @@ impl Resend<'_> {
         output::note(&plain(&format!(
             "If {target} has asked for a pause with Retry-After, that delays {which}; {remedy} ends the pause."
         )));
-    }
-}
-
-/// The rule of an MDN or AS4 signal that parked the message and left open what the partner has processed.
-async fn parked_by_partner(outbox: &Outbox, target: &Target, key: &Key) -> Result<Option<String>, Failure> {
-    if target.as_str() == BUS {
-        return Ok(None);
-    }
-    match outbox.show(target, key).await {
-        // The outbox itself requires confirmation for its own rules.
-        Ok(entry) if entry.state == State::Parked => Ok(entry
-            .last
-            .rule
-            .filter(|name| rule::explain(name).is_some() && rule::needs_operator(name))),
-        Err(error @ OperatorError::Outbox(_)) => Err(not_done(outbox, &error)),
-        Ok(_) | Err(_) => Ok(None),
     }
 }
 

@@ -5,22 +5,23 @@ use std::io::{self, Write};
 
 use anyhow::anyhow;
 use clap::Args;
+use storybus_outbox_admin::OutboxAdmin;
 use storybus_protocol::rule;
 use storybus_sender::message::{Key, PayloadHash, Target};
 use storybus_sender::outbox::{
-    AWAITING_ORIGINAL, ArrivalStatus, Entry, EvidenceRecord, OperatorError, Outbox, OutboxError, State,
+    AWAITING_ORIGINAL, ArrivalStatus, Cause, Entry, EvidenceRecord, OperatorError, Outbox, OutboxError, State,
 };
 use storybus_sender::ports::SystemClock;
 
 use super::exchange::Exchange;
-use super::list::{advice, document, flag, last_answer, state, time};
+use super::list::{advice, cause, document, flag, last_answer, state, time};
 use super::outlook::{self, RelaySettingsArgs};
 use super::{TargetArgs, answers, documents, search};
 use crate::exit::{self, Failure};
 use crate::output::quoted;
 use crate::output::{self, Cell};
 use crate::sender::partners::REAL_PARTNER_GUIDE;
-use crate::sender::settings::{self, not_done};
+use crate::sender::settings::{self, action_failed, not_done};
 use crate::sender::{edi, rules};
 
 #[derive(Debug, Args)]
@@ -113,7 +114,9 @@ pub(super) async fn run(args: &ShowArgs, outbox: &Outbox, carried: &str, json: b
         false => None,
     };
     let records = answers::read(outbox, &entry).await?;
-    let arrival = exchange.as_ref().map_or(entry.arrival(), |it| it.report.arrival);
+    let status = OutboxAdmin::new(outbox.clone()).status(&entry).await;
+    let status = status.map_err(|error| action_failed(outbox, &error))?;
+    let arrival = status.arrival;
     let original = edi::awaited_original(outbox, &entry).await?;
     if json {
         let mut document = document(&entry);
@@ -124,6 +127,9 @@ pub(super) async fn run(args: &ShowArgs, outbox: &Outbox, carried: &str, json: b
             document["waits_for_probe"] = true.into();
         }
         document["arrival"] = serde_json::json!(arrival);
+        let mut actions = Vec::from_iter(status.actions.iter().map(|it| serde_json::json!(it)));
+        actions.dedup();
+        document["actions"] = actions.into();
         document["evidence"] = records.iter().map(answers::document).collect();
         if let Some(exchange) = &exchange {
             document["edi"] = exchange.document();
@@ -165,29 +171,8 @@ pub(super) async fn run(args: &ShowArgs, outbox: &Outbox, carried: &str, json: b
         fields.push(("hint", Cell::new(text)));
     }
     output::fields(&fields)?;
-    let mut steps = Vec::new();
+    let mut steps = advice(&entry, &status, carried);
     let (word, flags) = (quoted(&entry.key), format!("{}{carried}", flag(&entry.target)));
-    if entry.state == State::Parked {
-        steps = advice(&entry, arrival, carried);
-    }
-    if let (State::Delivered, Some(exchange)) = (entry.state, &exchange) {
-        if exchange.has_open(ArrivalStatus::Rejected) {
-            steps.push((
-                format!("storybus outbox release {word}{flags}"),
-                "end the alert about the rejected documents",
-            ));
-        }
-        if exchange.has_open(ArrivalStatus::MayHaveArrived) {
-            steps.push((
-                format!("storybus outbox release {word} --document NUMBER{flags}"),
-                "for each that the partner says it has not booked",
-            ));
-            steps.push((
-                format!("storybus outbox confirm {word}{flags}"),
-                "then, for the others",
-            ));
-        }
-    }
     if let Some(first) = before.or(original) {
         steps.push((
             format!("storybus outbox show {}{flags}", quoted(&first)),
@@ -197,7 +182,13 @@ pub(super) async fn run(args: &ShowArgs, outbox: &Outbox, carried: &str, json: b
     let known = |rule: &&str| {
         entry.state != State::Delivered && (rule::about(rule).is_some() || rules::page(rule).is_some())
     };
-    if let Some(rule) = entry.cause().or(entry.last.rule.as_deref()).filter(known) {
+    if let Some(rule) = status
+        .cause
+        .as_ref()
+        .map(Cause::as_str)
+        .or(entry.last.rule.as_deref())
+        .filter(known)
+    {
         steps.push((format!("storybus explain {}", quoted(rule)), "what that means"));
     }
     steps.push((
@@ -217,11 +208,7 @@ pub(super) async fn run(args: &ShowArgs, outbox: &Outbox, carried: &str, json: b
 /// Whether a partner keeps answering an unfinished message with 409. One such answer is usual after a time-out.
 fn has_repeated_conflicts(entry: &Entry, records: &[EvidenceRecord]) -> bool {
     let answers = records.iter().filter_map(|record| record.response.as_ref());
-    let is_repeated = match records.is_empty() {
-        // This outbox keeps no answers.
-        true => entry.last.status == Some(409) && entry.attempts > 2,
-        false => answers.filter(|answer| answer.status == 409).count() > 1,
-    };
+    let is_repeated = answers.filter(|answer| answer.status == 409).count() > 1;
     is_repeated && entry.target != settings::BUS && !entry.state.is_final()
 }
 
@@ -282,7 +269,7 @@ fn fields(entry: &Entry, waits: bool) -> Vec<(&'static str, Cell)> {
         }
     }
     fields.extend(documents::file_name(entry).map(|name| ("file", Cell::new(name))));
-    fields.extend(entry.cause().map(|cause| ("cause", Cell::new(cause))));
+    fields.extend(cause(entry).map(|cause| ("cause", Cell::new(cause))));
     let answer = last_answer(entry);
     if !answer.is_empty() {
         fields.push(("last answer", Cell::new(answer)));

@@ -79,7 +79,6 @@ pub(super) async fn migrate(
         edi::reserve_lost_attempts(outbox, &store).await?;
     }
     let (word, text) = match migrated {
-        // The outbox works without them, and scripts of earlier releases expect success here.
         _ if !missing.is_empty() => (
             "incomplete",
             format!(
@@ -95,10 +94,16 @@ pub(super) async fn migrate(
     };
     if json {
         output::value(&json!({"outbox": at, "migrated": word, "missing": missing}))?;
-    } else {
+    } else if missing.is_empty() {
         output::text(&text)?;
+    } else {
+        return Err(Failure::unusable(text.trim_end()));
     }
-    Ok(exit::DONE)
+    Ok(if missing.is_empty() {
+        exit::DONE
+    } else {
+        exit::UNUSABLE
+    })
 }
 
 pub(super) async fn purge(older_than: Span, outbox: &Outbox, json: bool) -> Result<u8, Failure> {

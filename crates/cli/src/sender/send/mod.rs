@@ -16,10 +16,11 @@ use std::time::Duration;
 
 use anyhow::{Context, anyhow};
 use clap::Args;
-use storybus_edi::{Partner, Store, rule};
+use storybus_edi::{Partner, Store};
 use storybus_host::signals::Stop;
-use storybus_sender::message::{Key, Message};
-use storybus_sender::outbox::{EnqueueError, Enqueued, OperatorError, Outbox, State};
+use storybus_outbox_admin::{OutboxAdmin, Resubmitter};
+use storybus_sender::message::Key;
+use storybus_sender::outbox::{EnqueueError, Enqueued, Outbox, State};
 use storybus_sender::ports::{SystemClock, SystemRandom};
 use storybus_sender::relay::{Fate, Policy, RESTORE_CHECK, Relay, Rounds};
 
@@ -176,6 +177,7 @@ async fn send_all(args: &SendArgs, printer: &Printer, stop: Stop) -> Result<u8, 
     // Before anything is enqueued, which would be in doubt too.
     super::database::check_database(&outbox, &store, |text| printer.note(text)).await?;
     let mut sending = Sending {
+        admin: OutboxAdmin::new(outbox.clone()).with_store(store.clone()),
         outbox,
         relay,
         report: Report::new(args, edi.as_deref(), printer.clone()),
@@ -219,6 +221,7 @@ fn policy(args: &SendArgs) -> Policy {
 }
 
 struct Sending {
+    admin: OutboxAdmin,
     store: Store,
     edi: Option<Arc<Partner>>,
     outbox: Outbox,
@@ -295,20 +298,13 @@ impl Sending {
                 Enqueued::New { .. } => State::Pending,
                 Enqueued::Known { state, .. } => state,
             };
-            if state == State::Parked && !self.needs_operator(&message).await {
-                match self.outbox.resend(&message.target, &message.key, None).await {
-                    // Somebody was quicker, or a person has to look first: its state says the rest.
-                    Ok(())
-                    | Err(
-                        OperatorError::Final { .. }
-                        | OperatorError::MayRepeat { .. }
-                        | OperatorError::UnderWay { .. }
-                        | OperatorError::NotFound { .. },
-                    ) => {}
-                    Err(OperatorError::Outbox(error)) => {
-                        return Err(settings::failed(&self.outbox, &error));
-                    }
-                }
+            if state == State::Parked {
+                let resubmitted = self
+                    .admin
+                    .resubmitted(&message.target, &message.key, Resubmitter::Command);
+                resubmitted
+                    .await
+                    .map_err(|error| settings::action_failed(&self.outbox, &error))?;
             }
             if self.edi.is_some()
                 && matches!(
@@ -334,17 +330,6 @@ impl Sending {
             });
         }
         Ok(())
-    }
-
-    /// Whether an MDN parked it. A script that repeats its command must not send it under a new id.
-    async fn needs_operator(&self, message: &Message) -> bool {
-        if self.edi.is_none() {
-            return false;
-        }
-        let entry = self.outbox.show(&message.target, &message.key).await;
-        entry.map_or(true, |entry| {
-            entry.last.rule.as_deref().is_some_and(rule::needs_operator)
-        })
     }
 
     /// A relay waits for a restored bus without end, and parks nothing. This command has to end.

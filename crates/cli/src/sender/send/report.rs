@@ -3,7 +3,7 @@
 use storybus_edi::Partner;
 use storybus_protocol::rule;
 use storybus_sender::message::{Key, Target};
-use storybus_sender::outbox::{AWAITING_ORIGINAL, Entry, Outbox, State};
+use storybus_sender::outbox::{AWAITING_ORIGINAL, Entry, MessageStatus, Outbox, State};
 use storybus_sender::ports::{Clock, SystemClock};
 use storybus_sender::relay::Fate;
 
@@ -46,7 +46,7 @@ pub(super) struct Report {
     /// Sent, and not yet confirmed by a receipt.
     awaiting: usize,
     /// A message is parked that must not be resent unseen.
-    needs_operator: bool,
+    needs_inquiry: bool,
     unreachable: bool,
     /// Why the partner refuses this sender itself, if it does.
     sender_refused: Option<String>,
@@ -68,7 +68,7 @@ impl Report {
             relay: relay_command(args),
             is_edi: edi.is_some(),
             awaiting: 0,
-            needs_operator: false,
+            needs_inquiry: false,
             carried: format!("{target}{}", args.outbox.carried()),
             interrupted: false,
             total: 0,
@@ -155,14 +155,10 @@ impl Report {
                 self.parked += 1;
 
                 let entry = self.entry(outbox, queued).await;
-                let rule = entry.as_ref().and_then(|entry| entry.last.rule.as_deref());
-                let is_doubtful_refusal = entry.as_ref().is_some_and(|it| {
-                    matches!(it.last.status, Some(400..=499))
-                        && it.unsure_since.is_some()
-                        && it.unsure_since < it.last_attempt_at
-                });
-                self.needs_operator |= self.target != BUS
-                    && (is_doubtful_refusal || rule.is_some_and(storybus_edi::rule::needs_operator));
+                let now = storybus_edi::now(&SystemClock);
+                self.needs_inquiry |= entry
+                    .as_ref()
+                    .is_some_and(|it| MessageStatus::of(it, None, now).needs_inquiry);
                 self.unreachable |= entry.as_ref().is_some_and(|entry| entry.last.status.is_none());
                 let said = entry.as_ref().map(said).unwrap_or_default();
                 format!("parked     {key}  {name}: {said}")
@@ -306,7 +302,7 @@ impl Report {
             ));
         }
         let kept = self.parked + self.held + self.untried;
-        if self.needs_operator {
+        if self.needs_inquiry {
             self.printer.lines(&format!("Ask the partner what arrived before you confirm or resend a parked message:\n  storybus outbox show KEY{}", self.carried));
         } else if kept > 0 {
             let why = match &self.sender_refused {

@@ -1,10 +1,17 @@
 //! What each way to act on a parked message does, for each cause and each kind of target.
 
+use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpListener;
+use std::sync::mpsc;
 
+use serde_json::{Value, json};
 use sqlx::{AssertSqlSafe, Connection as _, SqliteConnection};
+use storybus_outbox_admin::{AdminError, Confirmed, OutboxAdmin, ReleaseScope, Resubmitter};
+use storybus_sender::outbox::Action;
+use storybus_sender::{Key, Outbox, Target};
 
-use super::{Running, bare, id};
+use super::resend::change_outbox;
+use super::{Running, bare, id, outbox, states};
 use crate::bus::{Home, wait_for};
 use crate::client::snapshot;
 use crate::verbs::told;
@@ -81,12 +88,12 @@ fn expected(action: &str, target: &str, risk: Risk) -> Effect {
         //                                     harmless     may repeat   acknowledged
         ("resend" | "send", _) | ("spool", "bus") => [GoesAgain,   StaysParked, Delivered],
         // A file in a partner's folder comes without an operator, and a copied invoice looks the same.
-        ("spool", _)                          => [StaysParked, StaysParked, StaysParked],
+        ("spool", _)                          => [StaysParked, StaysParked, Delivered],
         ("resend --yes", _)                   => [GoesAgain,   GoesAgain,   Delivered],
         ("confirm --yes", _)                  => [Delivered,   Delivered,   Delivered],
         ("drop --yes", _)                     => [Dropped,     Dropped,     Delivered],
-        ("release --yes", _)                  => [StaysParked, StaysParked, StaysParked],
-        ("confirm" | "drop" | "release", _)   => [StaysParked, StaysParked, StaysParked],
+        ("release" | "release --yes", _)      => [StaysParked, StaysParked, Delivered],
+        ("confirm" | "drop", _)               => [StaysParked, StaysParked, StaysParked],
         _ => unreachable!("{action}"),
     };
     effects[risk as usize]
@@ -201,6 +208,47 @@ impl Fixture {
         }
     }
 
+    /// Applies the action to all messages as a Rust program does.
+    async fn act_in_rust(&self, action: &str) {
+        let outbox = Outbox::open(&self.home.path("storybus-outbox.db").to_string_lossy()).unwrap();
+        let (admin, target) = (
+            OutboxAdmin::new(outbox.clone()),
+            &Target::new(self.target).unwrap(),
+        );
+        for (key, (.., risk)) in &self.messages {
+            let key = &Key::new(key).unwrap();
+            let status = admin
+                .status(&outbox.show(target, key).await.unwrap())
+                .await
+                .unwrap();
+            let resend = status.actions.iter().find(|it| it.action == Action::Resend);
+            let announced = [Some(false), Some(true), None][*risk as usize];
+            assert_eq!(
+                resend.map(|it| it.needs_confirmation),
+                announced,
+                "{key}: {status:?}"
+            );
+            let result = match action {
+                "resend" => admin.resend(target, key, None).await,
+                "resend --yes" => admin.resend(target, key, Some(Confirmed)).await,
+                "confirm --yes" => admin.confirm(target, key, None).await,
+                "drop --yes" => admin.drop(target, key).await,
+                "release --yes" => admin.release(target, key, ReleaseScope::Rejected).await.map(drop),
+                "send" => admin.resubmitted(target, key, Resubmitter::Command).await,
+                "spool" => admin.resubmitted(target, key, Resubmitter::Spool).await,
+                _ => unreachable!("{action}"),
+            };
+            assert!(
+                matches!(
+                    result,
+                    Ok(()) | Err(AdminError::Refused(_) | AdminError::NotReleased(_))
+                ),
+                "{result:?}"
+            );
+        }
+        outbox.close().await;
+    }
+
     fn spool(&self) -> String {
         let (flags, folder): (&[&str], _) = match self.target {
             "bus" => (&["--spool", "out"], self.home.path("out")),
@@ -246,11 +294,7 @@ impl Fixture {
                 _ if is_unchanged => StaysParked,
                 _ => GoesAgain,
             };
-            let expected = match (action, cause.1, cause.4) {
-                // Unlike `resend`, it does not look at the acknowledgments first.
-                ("send", Some("as2.error_mdn"), Acknowledged) => StaysParked,
-                _ => expected(action, self.target, cause.4),
-            };
+            let expected = expected(action, self.target, cause.4);
             assert_eq!(
                 effect, expected,
                 "{action} of {key} for {}, {cause:?}: {said}",
@@ -305,4 +349,127 @@ fn through_the_command_line() {
             fixture.assert_effects(action, &fixture.act(action));
         }
     }
+}
+
+#[test]
+fn through_the_library() {
+    let partners = partners();
+    for target in ALL {
+        // The call itself is a program's confirmation of these.
+        for action in actions(target)
+            .into_iter()
+            .filter(|it| !["confirm", "drop", "release"].contains(it))
+        {
+            let fixture = Fixture::new(target, &partners);
+            block_on(fixture.act_in_rust(action));
+            fixture.assert_effects(action, "");
+        }
+    }
+}
+
+#[test]
+fn show_and_a_spools_answer_print_the_same_status() {
+    let fixture = Fixture::new("bus", &partners());
+    fixture.spool();
+    for (key, _) in fixture.messages.iter().filter(|(_, cause)| cause.4 == MayRepeat) {
+        let shown = outbox(&fixture.home, &["show", key]);
+        let answer = fixture.home.read(&format!("out/sending/{key}/{key}.answer.json"));
+        let answer: Value = serde_json::from_str(&answer).unwrap();
+        assert_eq!(
+            shown["actions"][1],
+            json!({"action": "resend", "needs_confirmation": true})
+        );
+        for member in ["cause", "arrival", "actions"] {
+            assert_eq!(answer[member], shown[member], "{member}");
+        }
+    }
+}
+
+#[test]
+fn a_resend_after_a_restore_names_the_messages_behind_and_the_command_that_frees_them() {
+    let mut fixture = Fixture::new("rest", &partners());
+    let file = fixture.home.read("partners.toml");
+    let (url, received) = accepting_partner();
+    let file = file
+        .replace(&fixture.url, &url)
+        .replace("memory = \"7d\"", "")
+        .replace("dedupes = true", "dedupes = false");
+    std::fs::write(fixture.home.path("partners.toml"), file + "dedupes = false\n").unwrap();
+    fixture.url = url;
+    let rows = "DELETE FROM sender_log; INSERT INTO sender_log (target, key, order_group, payload)
+        VALUES ('rest', 'a1', 'a', 'x'), ('rest', 'a2', 'a', 'x'), ('rest', 'a3', 'a', 'x'), ('rest', 'b1', 'b', 'x')";
+    change_outbox(&fixture.home, rows);
+    fixture.run(&["outbox", "restored", "--yes"]);
+    // The application is back, and this message has had no attempt.
+    change_outbox(
+        &fixture.home,
+        "INSERT INTO sender_log (target, key, order_group, payload) VALUES ('rest', 'a4', 'a', 'x')",
+    );
+    let relay = [
+        "relay",
+        "--no-bus",
+        "--partners",
+        "partners.toml",
+        "--no-listen",
+        "--until-empty",
+    ];
+    fixture.run(&relay);
+    assert_eq!(
+        states(&fixture.home),
+        ["parked", "pending", "pending", "parked", "pending"]
+    );
+
+    let said = fixture.run(&[
+        "outbox",
+        "resend",
+        "--cause",
+        "sender.database_changed",
+        "--target",
+        "rest",
+        "--yes",
+    ]);
+    assert!(
+        said.contains("2 pending messages are in doubt") && said.contains("a2, a3\n"),
+        "{said}"
+    );
+    let advice = said
+        .lines()
+        .find_map(|line| line.split_once("none of them: storybus "));
+    let advice = Vec::from_iter(advice.unwrap().1.split(' '));
+    let unconfirmed = Vec::from_iter(advice.iter().copied().filter(|word| *word != "--yes"));
+    assert!(fixture.run(&unconfirmed).contains("confirm with --yes"));
+    // A relay that runs has parked the next one by the time that the operator follows the advice.
+    fixture.run(&relay);
+    let said = fixture.run(&advice);
+    assert!(!said.contains("in doubt"), "{said}");
+    fixture.run(&relay);
+    assert_eq!(states(&fixture.home), ["delivered"; 5]);
+    let of_group = Vec::from_iter(received.try_iter().filter(|key| key != "b1"));
+    assert_eq!(of_group, ["a1", "a2", "a3", "a4"]);
+}
+
+/// The address of a REST partner that takes five messages of one byte, and the keys that it gets.
+fn accepting_partner() -> (String, mpsc::Receiver<String>) {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("http://{}/", listener.local_addr().unwrap());
+    let (keys, received) = mpsc::channel();
+    std::thread::spawn(move || {
+        for mut stream in listener.incoming().flatten().take(5) {
+            let mut request = BufReader::new(&stream);
+            for line in request
+                .by_ref()
+                .lines()
+                .map(Result::unwrap)
+                .take_while(|line| !line.is_empty())
+            {
+                if let Some(key) = line.to_lowercase().strip_prefix("idempotency-key: ") {
+                    keys.send(key.trim_matches('"').to_owned()).unwrap();
+                }
+            }
+            request.read_exact(&mut [0]).unwrap();
+            let answer = b"HTTP/1.1 201 Created\r\nConnection: close\r\nContent-Length: 0\r\n\r\n";
+            stream.write_all(answer).unwrap();
+        }
+    });
+    (url, received)
 }

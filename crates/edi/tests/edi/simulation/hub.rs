@@ -7,7 +7,7 @@ use std::time::Duration;
 use sqlx::{AssertSqlSafe, Connection as _, SqliteConnection};
 use storybus_edi::receiver::Inbox;
 use storybus_edi::{EdiTransport, Receipts};
-use storybus_sender::outbox::Confirmed;
+use storybus_sender::outbox::{Confirmed, RowChanges};
 use storybus_sender::ports::Clock as _;
 use storybus_sender::relay::{Policy, Rounds};
 use storybus_sender::transport::Transport;
@@ -154,7 +154,10 @@ impl Hub {
         for number in self.documents("parked").await {
             let key = Key::new(number.to_string()).unwrap();
             let outbox = &self.database.outbox;
-            outbox.resend(&acme(), &key, Some(Confirmed)).await.unwrap();
+            RowChanges(outbox)
+                .resend(&acme(), &key, Some(Confirmed))
+                .await
+                .unwrap();
             self.resent.insert(number);
         }
     }

@@ -4,7 +4,8 @@ use std::ffi::OsStr;
 
 use serde::{Deserialize, Serialize};
 use storybus_protocol::time::Millis;
-use storybus_sender::outbox::Entry;
+use storybus_sender::outbox::{ArrivalStatus, Entry, MessageStatus, OpenAction};
+use storybus_sender::ports::SystemClock;
 
 /// Why a file, or a part of it, is in no message of the outbox.
 #[derive(Debug)]
@@ -49,12 +50,23 @@ pub(super) struct Answer {
     /// Whether the message was delivered before this file came.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(super) repeated: bool,
+    #[serde(flatten)]
+    pub(super) parked: Option<ParkedStatus>,
+}
+
+/// What an operator needs to know of a parked message.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub(super) struct ParkedStatus {
+    cause: String,
+    arrival: ArrivalStatus,
+    actions: Vec<OpenAction>,
 }
 
 impl Answer {
     /// Of a message in the outbox.
     pub(super) fn of(entry: &Entry) -> Self {
         let time = |ms: i64| Millis(ms).to_rfc3339();
+        let status = MessageStatus::of(entry, None, storybus_edi::now(&SystemClock));
         Self {
             file: String::new(),
             key: Some(entry.key.clone()),
@@ -70,6 +82,11 @@ impl Answer {
             last_attempt_at: entry.last_attempt_at.map(time),
             finished_at: entry.finished_at.map(time),
             repeated: false,
+            parked: status.cause.map(|cause| ParkedStatus {
+                cause: cause.as_str().to_owned(),
+                arrival: status.arrival,
+                actions: status.actions,
+            }),
         }
     }
 

@@ -7,9 +7,10 @@ use std::path::Path;
 
 use anyhow::Result;
 use storybus_edi::Error;
+use storybus_outbox_admin::Resubmitter;
 use storybus_sender::envelope::{MAX_BUS_MESSAGE, for_bus};
 use storybus_sender::message::{Key, Message};
-use storybus_sender::outbox::{EnqueueError, Enqueued, OperatorError, State};
+use storybus_sender::outbox::{EnqueueError, Enqueued, State};
 use storybus_sender::ports::Clock as _;
 
 use super::Spool;
@@ -187,18 +188,13 @@ impl Spool {
         self.beat();
         self.folder.to_sending(name, key.as_str())?;
         self.metrics.spool.count("enqueued");
-        // The bus recognises a repetition, so a file that is put in again resends its message. A partner may book it twice.
-        if self.partner.is_none()
-            && matches!(
-                enqueued,
-                Enqueued::Known {
-                    state: State::Parked,
-                    ..
-                }
-            )
-            && let Err(OperatorError::Outbox(error)) = self.outbox.resend(&self.target, key, None).await
+        if let Enqueued::Known {
+            state: State::Parked, ..
+        } = enqueued
         {
-            return Err(error.into());
+            self.admin
+                .resubmitted(&self.target, key, Resubmitter::Spool)
+                .await?;
         }
         Ok(())
     }

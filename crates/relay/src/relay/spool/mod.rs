@@ -44,6 +44,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
+use storybus_outbox_admin::OutboxAdmin;
 use storybus_sender::message::Target;
 use storybus_sender::outbox::Outbox;
 use storybus_sender::ports::{Clock, SystemClock};
@@ -80,6 +81,7 @@ struct Spool {
     /// `None` for the bus.
     partner: Option<PartnerSource>,
     outbox: Outbox,
+    admin: OutboxAdmin,
     target: Target,
     clock: SystemClock,
     metrics: Arc<Metrics>,

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
 use storybus_edi::{Partner, Store};
+use storybus_outbox_admin::OutboxAdmin;
 use storybus_sender::message::Target;
 use storybus_sender::outbox::Outbox;
 use storybus_sender::ports::{Clock as _, SystemClock};
@@ -192,6 +193,7 @@ impl SpoolContext {
             folder,
             partner,
             outbox: self.outbox.clone(),
+            admin: OutboxAdmin::new(self.outbox.clone()),
             target,
             clock: SystemClock,
             metrics: self.metrics.clone(),

@@ -86,8 +86,8 @@ pub(crate) struct Step<'a> {
 #[derive(Debug, Default)]
 pub(crate) struct DatabaseWatch {
     pub(crate) failover: FailoverWatch,
-    /// By target. `None`: the outbox lacks the tables for resends.
-    pub(crate) known_restores: Option<BTreeMap<String, KnownRestore>>,
+    /// By target.
+    pub(crate) known_restores: BTreeMap<String, KnownRestore>,
     pub(crate) recovery: RecoveryProgress,
     clock: rewind::ClockWatch,
 }
@@ -268,17 +268,13 @@ pub(crate) async fn step(
         write::write(conn, &images).await?.into_iter().collect()
     };
     settled_before(conn, &images, &mut done.settled).await?;
-    if watches.failover.has_tables {
-        keep_answers(conn, step, &done.settled, now).await?;
-    }
+    keep_answers(conn, step, &done.settled, now).await?;
     let receipts = step
         .settle
         .iter()
         .filter(|it| done.settled.contains(&it.image.id));
     let receipts = Vec::from_iter(receipts.filter_map(|it| Some((it.image.id, it.receipt.as_ref()?))));
-    if watches.known_restores.is_some() {
-        resends::keep_receipts(conn, &receipts, now).await?;
-    }
+    resends::keep_receipts(conn, &receipts, now).await?;
     let check = watches.failover.mark(conn, check, false).await?;
     (done.doubted, done.more) = (check.marked, !check.is_complete());
     // Before the commit, whose answer may be lost.
@@ -333,8 +329,10 @@ pub(crate) async fn step(
     }
     conn.commit().await?;
     for (_, StoredReceipt { target, receipt }) in receipts {
-        if let (Some(known), Some(workspace)) = (&mut watches.known_restores, &receipt.other_workspace) {
-            known.insert(target.clone(), KnownRestore::new(workspace, 0));
+        if let Some(workspace) = &receipt.other_workspace {
+            watches
+                .known_restores
+                .insert(target.clone(), KnownRestore::new(workspace, 0));
         }
     }
     if watches.recovery == RecoveryProgress::AwaitsMarking && check.is_complete() {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::Run;
 use super::recovery::RecoveryFailure;
 use crate::outbox::step::{self, DatabaseWatch, Step, Stepped};
-use crate::outbox::{OutboxError, Own, Trouble, resends};
+use crate::outbox::{OutboxError, Own, Trouble, require_complete, resends};
 use crate::relay::Relay;
 use crate::relay::attempt::Made;
 use crate::relay::goal::Goal;
@@ -32,6 +32,7 @@ impl Relay {
                 Some(own) => own,
                 None => {
                     let mut own = self.outbox.connect().await?;
+                    require_complete(&mut own.conn()).await?;
                     watches
                         .failover
                         .connect(&mut own.conn(), self.outbox.file())
@@ -69,8 +70,13 @@ impl Run<'_> {
         settling: Vec<Made>,
     ) -> Result<Duration, OutboxError> {
         let idle = self.running.is_empty();
-        // No waiting mends that.
-        if idle && matches!(error, OutboxError::Encoding { .. } | OutboxError::Newer { .. }) {
+        let is_hopeless = match error {
+            OutboxError::Encoding { .. } | OutboxError::Newer { .. } => true,
+            // A service stays, so that its health check names the cure.
+            OutboxError::Incomplete { .. } => self.is_end_awaited(),
+            _ => false,
+        };
+        if idle && is_hopeless {
             return Err(error);
         }
         let work = &mut self.work;

@@ -48,8 +48,13 @@ impl Run<'_> {
     /// The restore that a publish to this target names. `None`: the relay does not resend to it.
     pub(super) fn known_restore(&self, target: &str) -> Option<KnownRestore> {
         self.work.restores.get(target)?;
-        let known = self.watches.known_restores.as_ref()?;
-        Some(known.get(target).cloned().unwrap_or_default())
+        Some(
+            self.watches
+                .known_restores
+                .get(target)
+                .cloned()
+                .unwrap_or_default(),
+        )
     }
 
     /// Begins the checks that are due, and returns the time until the next.
@@ -68,10 +73,6 @@ impl Run<'_> {
             ) else {
                 continue;
             };
-            if self.watches.known_restores.is_none() {
-                watch.is_demanded = false;
-                continue;
-            }
             let may_ask = is_relaying && traffic.state().pause.paused_until(now).is_none();
             if watch.is_running() || traffic.under_way > 0 || !(watch.is_demanded || may_ask) {
                 continue;
@@ -102,8 +103,8 @@ impl Run<'_> {
                 watch.is_demanded = false;
                 watch.next_check = now.saturating_add(self.relay.restore_check);
             }
-            if let (Some(all), Some(known)) = (&mut self.watches.known_restores, known) {
-                all.insert(target, known);
+            if let Some(known) = known {
+                self.watches.known_restores.insert(target, known);
             }
         }
     }
