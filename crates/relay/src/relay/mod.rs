@@ -24,6 +24,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use storybus_edi::{Partner, Receipts, Store};
+pub use storybus_sender::outbox::BUS;
 use storybus_sender::outbox::{Outbox, OutboxError};
 use storybus_sender::ports::SystemClock;
 use storybus_sender::relay::Relay;
@@ -42,9 +43,6 @@ use self::table::{TableContext, TableError, TableOptions, TableTask, UnsentRows}
 use storybus_host::listener::Socket;
 use storybus_host::logging::NonBlockingWriter;
 use storybus_host::signals::Stop;
-
-/// The target that is the bus.
-pub const BUS: &str = "bus";
 
 /// The rule of a file or a row whose key was used for other content.
 const KEY_REUSED: &str = "outbox.key_reused";

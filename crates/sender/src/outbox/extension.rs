@@ -5,14 +5,14 @@ use super::conn::Conn;
 pub use super::conn::{Arg, Member, Reply, Rounds, Row, Sql, Statement};
 use super::lock::{self, Lock};
 pub use super::operator::{Conclusion, conclude};
-use super::place::Own;
+use super::place::OwnedConnection;
 use super::{Outbox, OutboxError, migrate};
 use crate::message::{PayloadHash, Target};
 
 /// A connection to the outbox's database. Drop it after an error: that rolls back.
 #[derive(Debug)]
 pub struct Session {
-    own: Own,
+    own: OwnedConnection,
     outbox: Outbox,
 }
 
@@ -43,7 +43,7 @@ impl Session {
     /// Begins a transaction during which no relay or operator changes a message. Returns the
     /// database's time in milliseconds.
     pub async fn begin(&mut self) -> Result<i64, OutboxError> {
-        Ok(lock::begin(&mut self.conn(), Lock::Lines).await? + self.outbox.offset())
+        Ok(lock::begin(&mut self.conn(), Lock::Relays).await? + self.outbox.offset())
     }
 
     /// Begins a transaction that enqueues for a target. Relays go on meanwhile, and another such transaction for

@@ -135,7 +135,7 @@ impl FailoverWatch {
     pub(super) async fn begin(&self, conn: &mut Conn<'_>) -> Result<(i64, FailoverCheck), sqlx::Error> {
         let args = self.last_claim();
         let select = self.select.as_ref().map(|select| (select, &args[..]));
-        let (now, replies) = lock::begin_with(conn, Lock::Lines, select.as_slice()).await?;
+        let (now, replies) = lock::begin_with(conn, Lock::Relays, select.as_slice()).await?;
         let check = replies.first().map(|reply| self.compare(&reply.rows));
         Ok((now, check.transpose()?.unwrap_or_default()))
     }

@@ -15,14 +15,14 @@ const SPACE: &str = "1935832435";
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Lock {
     /// Reading and writing `turn` and whatever a claim may write.
-    Lines,
+    Relays,
     /// Changing tables.
     Migrations,
     /// Enqueueing a batch for the target with this hash. Two such batches could otherwise wait for each other's rows.
     Intake(u8),
 }
 
-static BEGIN_LINES: LazyLock<Sql> = LazyLock::new(|| begin_statement(1024));
+static BEGIN_RELAYS: LazyLock<Sql> = LazyLock::new(|| begin_statement(1024));
 static BEGIN_MIGRATIONS: LazyLock<Sql> = LazyLock::new(|| begin_statement(1025));
 
 /// Target lists are evaluated from left to right: the settings, then the lock, then the time.
@@ -62,7 +62,7 @@ pub(crate) async fn begin_with(
     conn.begin_without_limits("BEGIN IMMEDIATE", "BEGIN ISOLATION LEVEL READ COMMITTED")
         .await?;
     let sql = match lock {
-        Lock::Lines => BEGIN_LINES.clone(),
+        Lock::Relays => BEGIN_RELAYS.clone(),
         Lock::Migrations => BEGIN_MIGRATIONS.clone(),
         Lock::Intake(hash) => begin_statement(2048 + u32::from(hash)),
     };

@@ -70,7 +70,7 @@ pub use evidence::{EvidenceRecord, PartnerResponse};
 pub use identity::OutboxIdentity;
 pub(crate) use migrate::require_complete;
 pub use migrate::{Database, Migrated, schema, upgrade_schema};
-pub(crate) use place::Own;
+pub(crate) use place::OwnedConnection;
 pub use state::State;
 pub use status::{
     Action, BUS, Cause, DocumentEvidence, MessageStatus, OpenAction, ResendRisk, Situation, UNCLEAR_RECEIPTS,
@@ -107,7 +107,7 @@ struct Inner {
     place: Place,
     /// What its owner should know of the address.
     warnings: Vec<String>,
-    desk: Mutex<Option<Own>>,
+    desk: Mutex<Option<OwnedConnection>>,
     woken: Notify,
     offset: AtomicI64,
 }
@@ -475,6 +475,11 @@ impl Outbox {
         self.wake();
     }
 
+    /// How far a test has moved the outbox's time.
+    pub(crate) fn clock_offset(&self) -> Duration {
+        Duration::from_millis(self.offset().unsigned_abs())
+    }
+
     pub(crate) fn offset(&self) -> i64 {
         self.shared.offset.load(Ordering::SeqCst)
     }
@@ -485,7 +490,7 @@ impl Outbox {
     }
 
     /// A connection for a relay.
-    pub(crate) async fn connect(&self) -> Result<Own, OutboxError> {
+    pub(crate) async fn connect(&self) -> Result<OwnedConnection, OutboxError> {
         let mut own = self.shared.place.connect().await?;
         migrate::suits(&mut self.limited(&mut own)).await?;
         migrate::knows(&mut self.limited(&mut own)).await?;
@@ -493,7 +498,7 @@ impl Outbox {
     }
 
     /// The connection for everything but relaying.
-    async fn connection(&self, desk: &mut Option<Own>) -> Result<Own, OutboxError> {
+    async fn connection(&self, desk: &mut Option<OwnedConnection>) -> Result<OwnedConnection, OutboxError> {
         if let Some(mut own) = desk.take()
             && own.is_alive().await
         {
@@ -504,7 +509,7 @@ impl Outbox {
         Ok(own)
     }
 
-    fn limited<'c>(&self, own: &'c mut Own) -> Conn<'c> {
+    fn limited<'c>(&self, own: &'c mut OwnedConnection) -> Conn<'c> {
         own.conn().with_time_limit(self.statement_limit)
     }
 }

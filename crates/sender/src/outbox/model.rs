@@ -8,8 +8,8 @@ use std::time::Duration;
 use proptest::prelude::*;
 use proptest::test_runner::{Config, TestRunner, contextualize_config};
 
-use super::step::{self, Claim, Step, Want};
-use super::write::Turn;
+use super::step::{self, Claim, ClaimRequest, StepRequest};
+use super::write::Position;
 use super::{Confirmed, EnqueueError, Enqueued, Filter, OperatorError, Outbox, RowChanges, State};
 use crate::answer::{About, Answer, Left, Outcome, Retry};
 use crate::message::{Group, Key, Message, PayloadHash, Target};
@@ -225,43 +225,43 @@ impl World {
         }
     }
 
-    async fn step(&mut self, owner: &str, settle: &[step::Settling], slots: usize) -> step::Stepped {
-        let want = Want {
+    async fn step(&mut self, owner: &str, settle: &[step::AttemptResult], slots: usize) -> step::StepOutcome {
+        let want = ClaimRequest {
             prefers_newest: false,
             has_recovery: false,
             target: "bus",
-            slots,
-            bytes: 1 << 20,
-            memory: WEEK,
-            lease: LEASE,
-            far: i64::MAX,
-            deserted_after: i64::MAX,
-            given_up_after: i64::MAX,
-            parked_turn: Some(Turn::First),
+            max_messages: slots,
+            max_bytes: 1 << 20,
+            memory: Duration::from_millis(WEEK.unsigned_abs()),
+            lease: Duration::from_millis(LEASE.unsigned_abs()),
+            horizon: Duration::MAX,
+            max_abandoned_attempts: i64::MAX,
+            patience: Duration::MAX,
+            parked_position: Some(Position::First),
         };
         let mut own = self.outbox.connect().await.expect("connected");
-        let step = Step {
+        let step = StepRequest {
             owner,
-            settle,
-            wants: &[want],
-            only: None,
-            offset: self.outbox.offset(),
-            singly: false,
-            far: i64::MAX,
+            results: settle,
+            claim_requests: &[want],
+            selection: None,
+            clock_offset: self.outbox.clock_offset(),
+            is_row_by_row: false,
+            horizon: Duration::MAX,
         };
-        let stepped = step::step(own.conn(), &step, &mut step::DatabaseWatch::default())
+        let outcome = step::step(own.conn(), &step, &mut step::DatabaseWatch::default())
             .await
             .expect("a step");
         own.close().await;
-        stepped
+        outcome
     }
 
     async fn claim(&mut self, node: usize, slots: usize) {
-        let stepped = self.step(&format!("node-{node}"), &[], slots).await;
+        let outcome = self.step(&format!("node-{node}"), &[], slots).await;
         let now = self.model.now;
         let due = self.model.due();
         let (forgotten, good): (Vec<_>, Vec<_>) = due.into_iter().partition(|key| self.model.forgotten(*key));
-        let claimed: Vec<_> = stepped.claims.iter().map(|claim| of_key(&claim.key)).collect();
+        let claimed: Vec<_> = outcome.claims.iter().map(|claim| of_key(&claim.key)).collect();
         assert!(
             claimed.iter().all(|key| good.contains(key)),
             "first in its line, and due: {claimed:?} of {good:?}"
@@ -271,7 +271,7 @@ impl World {
             good.len().min(slots),
             "as many as there are slots for"
         );
-        let parked: Vec<_> = stepped.parked.iter().map(|parked| of_key(&parked.key)).collect();
+        let parked: Vec<_> = outcome.parked.iter().map(|parked| of_key(&parked.key)).collect();
         assert!(
             parked.iter().all(|key| forgotten.contains(key)),
             "{parked:?} of {forgotten:?}"
@@ -284,7 +284,7 @@ impl World {
             let row = self.model.rows.get_mut(&key).expect("it is there");
             (row.state, row.finished, row.claim) = (State::Parked, Some(now), None);
         }
-        for claim in stepped.claims {
+        for claim in outcome.claims {
             let key = of_key(&claim.key);
             self.model.claims += 1;
             let token = self.model.claims;
@@ -320,13 +320,13 @@ impl World {
             &claim,
             &owner,
             more,
-            left || claim.unsure_before,
+            left || claim.was_in_doubt,
             &answer,
             verdict,
             &Policy::default(),
         );
         // Twice, as a step is repeated whose commit got through without an answer: the second time changes nothing.
-        let stepped = self.step(&owner, std::slice::from_ref(&settling), 0).await;
+        let outcome = self.step(&owner, std::slice::from_ref(&settling), 0).await;
         let again = self.step(&owner, &[settling], 0).await;
         let now = self.model.now;
         let row = self
@@ -335,7 +335,7 @@ impl World {
             .get_mut(&key)
             .filter(|row| row.claim.is_some_and(|(mine, _)| mine == token));
         assert_eq!(
-            stepped.settled.contains(&claim.id),
+            outcome.settled.contains(&claim.id),
             row.is_some(),
             "settled if it was still this node's"
         );
@@ -347,7 +347,7 @@ impl World {
         row.claim = None;
         row.attempts += more;
         row.due = now;
-        if !left && !claim.unsure_before {
+        if !left && !claim.was_in_doubt {
             row.unsure_since = None;
         }
         match verdict {

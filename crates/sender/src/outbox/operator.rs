@@ -14,7 +14,7 @@ use super::evidence::{self, NewEvidence};
 use super::lock::{self, Lock};
 use super::migrate;
 use super::step::{UNTIL_RELEASED, target_names};
-use super::write::{self, Image, Last, Turn};
+use super::write::{self, Position, RowUpdate};
 use super::{FAR, MessageStatus, ResendRisk, State};
 use crate::answer::{Answer, Left};
 use crate::message::{Key, Target};
@@ -35,7 +35,7 @@ struct Found {
     owner: String,
     fence: i64,
     round_attempts: i64,
-    rounds_since: Option<i64>,
+    rounds_since: Option<Millis>,
     now: i64,
 }
 
@@ -81,37 +81,32 @@ impl Found {
             owner,
             fence: row.int(22)?,
             round_attempts: row.int(23)?,
-            rounds_since: row.int_or_null(24)?,
+            rounds_since: row.int_or_null(24)?.map(Millis),
             now,
         })
     }
 
-    /// As it is, but nobody's.
-    fn image(&self) -> Image {
-        Image {
+    /// An update that only ends the row's claim, for an operator's change to start from.
+    fn update(&self) -> RowUpdate {
+        RowUpdate {
             id: self.entry.id,
             fence: self.fence,
             next_fence: self.fence + 1,
             owner: self.owner.clone(),
             state: self.entry.state,
             turn: match self.turn.as_deref() {
-                Some("first") => Some(Turn::First),
-                Some(_) => Some(Turn::New),
+                Some("first") => Some(Position::First),
+                Some(_) => Some(Position::New),
                 None => None,
             },
             attempts: i64::try_from(self.entry.attempts).unwrap_or(i64::MAX),
             round_attempts: self.round_attempts,
             rounds_since: self.rounds_since,
             round_renewals: 0,
-            due_at: self.now,
-            unsure_since: self.entry.unsure_since,
-            finished_at: Some(self.now),
-            last: Last {
-                status: self.entry.last.status,
-                outcome: self.entry.last.outcome.clone(),
-                rule: self.entry.last.rule.clone(),
-                detail: self.entry.last.detail.clone(),
-            },
+            due_at: Millis(self.now),
+            unsure_since: self.entry.unsure_since.map(Millis),
+            finished_at: Some(Millis(self.now)),
+            last: self.entry.last.clone(),
         }
     }
 }
@@ -293,22 +288,22 @@ pub(crate) async fn resend(
         State::Pending => (found.round_attempts, found.rounds_since),
         State::Parked | State::Delivered | State::Refused => (0, None),
     };
-    let image = Image {
+    let update = RowUpdate {
         state: State::Pending,
         // One that does not hold its group stands in line again; by its number before all that came later.
-        turn: Some(found.image().turn.unwrap_or(Turn::New)),
+        turn: Some(found.update().turn.unwrap_or(Position::New)),
         round_attempts: rounds.0,
         rounds_since: rounds.1,
         finished_at: None,
         unsure_since: match confirmed {
             Some(Confirmed) => None,
-            None => found.entry.unsure_since,
+            None => found.entry.unsure_since.map(Millis),
         },
-        ..found.image()
+        ..found.update()
     };
     let statement =
         (confirmed.is_some() && may_have_arrived).then_some("resent it, although it may have arrived");
-    commit_change(conn, image, statement, found.now).await
+    commit_change(conn, update, statement, found.now).await
 }
 
 pub(crate) async fn drop(
@@ -318,17 +313,17 @@ pub(crate) async fn drop(
     offset: i64,
 ) -> Result<(), OperatorError> {
     let found = lock_unfinished(&mut conn, target, key, offset).await?;
-    let mut image = Image {
+    let mut update = RowUpdate {
         state: State::Refused,
         turn: None,
-        ..found.image()
+        ..found.update()
     };
-    image.last.rule = Some(RULE_DROPPED.to_owned());
-    image.last.detail = Some(match found.entry.unsure_since {
+    update.last.rule = Some(RULE_DROPPED.to_owned());
+    update.last.detail = Some(match found.entry.unsure_since {
         Some(_) => String::from("an operator dropped it; an earlier attempt may have arrived"),
         None => String::from("an operator dropped it; it never arrived"),
     });
-    commit_change(conn, image, Some("dropped it"), found.now).await
+    commit_change(conn, update, Some("dropped it"), found.now).await
 }
 
 #[cfg(feature = "relay")]
@@ -339,24 +334,24 @@ pub(crate) async fn refuse_unsent(
     detail: &str,
     offset: i64,
 ) -> Result<bool, OperatorError> {
-    lock::begin(&mut conn, Lock::Lines).await?;
+    lock::begin(&mut conn, Lock::Relays).await?;
     let found = find(&mut conn, target, key, offset).await?;
     if found.entry.state != State::Pending || found.entry.unsure_since.is_some() {
         conn.roll_back().await?;
         return Ok(false);
     }
-    let image = Image {
+    let update = RowUpdate {
         state: State::Refused,
         turn: None,
-        last: Last {
+        last: LastAnswer {
             status: None,
             outcome: Some(crate::answer::Outcome::Refused.as_str().to_owned()),
             rule: Some(rule.to_owned()),
             detail: Some(detail.to_owned()),
         },
-        ..found.image()
+        ..found.update()
     };
-    commit_change(conn, image, None, found.now).await?;
+    commit_change(conn, update, None, found.now).await?;
     Ok(true)
 }
 
@@ -370,17 +365,17 @@ pub(crate) async fn confirm(
     let found = lock_unfinished(&mut conn, target, key, offset).await?;
     let note = note.map(|note| format!(": {note}")).unwrap_or_default();
     let statement = storybus_client::text::clean(&format!("confirmed that the partner has it{note}"));
-    let image = Image {
+    let update = RowUpdate {
         state: State::Delivered,
         turn: None,
-        last: Last {
+        last: LastAnswer {
             rule: Some(RULE_CONFIRMED.to_owned()),
             detail: Some(format!("an operator {statement}")),
-            ..Last::default()
+            ..LastAnswer::default()
         },
-        ..found.image()
+        ..found.update()
     };
-    commit_change(conn, image, Some(&statement), found.now).await
+    commit_change(conn, update, Some(&statement), found.now).await
 }
 
 /// Begins an operator's change of a message that is not final, and that no relay is sending.
@@ -390,7 +385,7 @@ async fn lock_unfinished(
     key: &Key,
     offset: i64,
 ) -> Result<Found, OperatorError> {
-    lock::begin(conn, Lock::Lines).await?;
+    lock::begin(conn, Lock::Relays).await?;
     let found = find(conn, target, key, offset).await?;
     let key = key.clone();
     match found.entry.state {
@@ -402,17 +397,17 @@ async fn lock_unfinished(
 
 async fn commit_change(
     mut conn: Conn<'_>,
-    image: Image,
+    update: RowUpdate,
     statement: Option<&str>,
     now: i64,
 ) -> Result<(), OperatorError> {
     if let Some(statement) = statement
         && evidence::is_usable(&mut conn).await?
     {
-        let record = NewEvidence::operator(image.id, image.next_fence, statement);
+        let record = NewEvidence::operator(update.id, update.next_fence, statement);
         evidence::insert(&mut conn, &[&record], now).await?;
     }
-    write::write(&mut conn, &[image]).await?;
+    write::write(&mut conn, &[update]).await?;
     Ok(conn.commit().await?)
 }
 
@@ -449,28 +444,32 @@ pub async fn conclude(
     if found.entry.state.is_final() {
         return Ok(found.entry.state);
     }
-    let mut image = Image {
-        unsure_since: found.entry.unsure_since.filter(|_| answer.left == Left::Maybe),
-        last: Last {
+    let mut update = RowUpdate {
+        unsure_since: found
+            .entry
+            .unsure_since
+            .map(Millis)
+            .filter(|_| answer.left == Left::Maybe),
+        last: LastAnswer {
             status: answer.status,
             outcome: Some(answer.outcome.as_str().to_owned()),
             rule: answer.rule.clone(),
             detail: answer.detail.clone(),
         },
-        ..found.image()
+        ..found.update()
     };
     match conclusion {
-        Conclusion::Delivered => (image.state, image.turn) = (State::Delivered, None),
+        Conclusion::Delivered => (update.state, update.turn) = (State::Delivered, None),
         Conclusion::Parked { holds } => {
-            (image.state, image.turn) = (State::Parked, image.turn.filter(|_| holds))
+            (update.state, update.turn) = (State::Parked, update.turn.filter(|_| holds))
         }
         Conclusion::Again(after) => {
-            image.due_at = now.saturating_add(millis(after));
-            image.finished_at = found.entry.finished_at;
+            update.due_at = Millis(now).plus(after);
+            update.finished_at = found.entry.finished_at.map(Millis);
         }
     }
-    let state = image.state;
-    write::write(conn, &[image]).await?;
+    let state = update.state;
+    write::write(conn, &[update]).await?;
     Ok(state)
 }
 
@@ -526,7 +525,7 @@ pub(crate) async fn purge(
     older: Duration,
     offset: i64,
 ) -> Result<u64, OutboxError> {
-    let now = lock::begin(&mut conn, Lock::Lines).await? + offset;
+    let now = lock::begin(&mut conn, Lock::Relays).await? + offset;
     let before = now.saturating_sub(millis(older));
     let oldest = within_byte_limit(&format!(
         "SELECT p.id FROM sender_log AS p WHERE p.state = '{state}' AND p.finished_at < $1 ORDER BY p.id LIMIT $2"

@@ -50,10 +50,10 @@ impl fmt::Debug for Place {
 }
 
 impl Place {
-    pub(crate) async fn connect(&self) -> Result<Own, OutboxError> {
+    pub(crate) async fn connect(&self) -> Result<OwnedConnection, OutboxError> {
         Ok(match self {
             #[cfg(feature = "sqlite")]
-            Self::Sqlite(options) => Own::Sqlite(
+            Self::Sqlite(options) => OwnedConnection::Sqlite(
                 SqliteConnection::connect_with(options)
                     .await
                     .map_err(|error| OutboxError::Unreachable(Trouble::from(error)))?,
@@ -72,7 +72,7 @@ impl Place {
                     let text = format!("no connection within {} s", connect.as_secs());
                     OutboxError::Unreachable(Trouble::new(text))
                 };
-                Own::Postgres(connected.map_err(silent)?.map_err(unreachable)?)
+                OwnedConnection::Postgres(connected.map_err(silent)?.map_err(unreachable)?)
             }
         })
     }
@@ -91,14 +91,14 @@ fn without_pem(error: sqlx::Error) -> sqlx::Error {
 
 /// A connection of our own. Whoever fails on it, or is dropped half-way, drops it: that rolls back.
 #[derive(Debug)]
-pub(crate) enum Own {
+pub(crate) enum OwnedConnection {
     #[cfg(feature = "sqlite")]
     Sqlite(SqliteConnection),
     #[cfg(feature = "postgres")]
     Postgres(PgConnection),
 }
 
-impl Own {
+impl OwnedConnection {
     pub(crate) fn conn(&mut self) -> Conn<'_> {
         match self {
             #[cfg(feature = "sqlite")]

@@ -15,7 +15,7 @@ fn statements() -> Vec<(&'static Sql, Vec<Arg<'static>>, &'static str)> {
             "sender_log_due",
         ),
         (
-            &step::PROBE,
+            &step::NEWEST_UNTRIED,
             vec![Arg::Text("bus"), Arg::Int(1)],
             "sender_log_due",
         ),
@@ -33,16 +33,16 @@ fn statements() -> Vec<(&'static Sql, Vec<Arg<'static>>, &'static str)> {
         (&step::TARGETS, vec![], "sender_log_new"),
         (&step::TARGETS, vec![], "sender_log_due"),
         (
-            &step::FAR_AHEAD,
+            &step::BEYOND_HORIZON,
             vec![Arg::Text("bus"), Arg::Int(1), Arg::Int(256)],
             "sender_log_due",
         ),
         (
-            &step::NEARER,
+            &step::MOVE_EARLIER,
             vec![IDS, Arg::Int(1), Arg::Int(2), Arg::Int(3)],
             BY_ID,
         ),
-        (&step::ONLY_NEXT_DUE, vec![IDS, Arg::Text("bus")], BY_ID),
+        (&step::NEXT_DUE_AMONG, vec![IDS, Arg::Text("bus")], BY_ID),
         (
             &step::PLACE,
             vec![Arg::Text("bus"), Arg::Int(256)],
@@ -64,10 +64,10 @@ fn statements() -> Vec<(&'static Sql, Vec<Arg<'static>>, &'static str)> {
             BY_ID,
         ),
         (&step::SETTLED_BEFORE, vec![IDS], BY_ID),
-        (&step::ONLY_PLACE, vec![IDS], BY_ID),
-        (&step::ONLY_STANDINGS, vec![IDS], "sender_log_first"),
+        (&step::PLACE_SELECTED, vec![IDS], BY_ID),
+        (&step::SELECTED_PROGRESS, vec![IDS], "sender_log_first"),
         (
-            &step::ONLY_DUE,
+            &step::DUE_AMONG,
             vec![IDS, Arg::Text("bus"), Arg::Int(1), Arg::Int(64)],
             BY_ID,
         ),
@@ -106,7 +106,7 @@ async fn by_their_indexes(outbox: &Outbox) {
     )
     .await
     .expect("a backlog");
-    lock::begin(&mut conn, Lock::Lines).await.expect("begun");
+    lock::begin(&mut conn, Lock::Relays).await.expect("begun");
     for (sql, args, index) in statements() {
         let plan = conn.explain(sql, &args).await.expect("a plan");
         let index = match (index, outbox_is_file(&plan)) {

@@ -237,7 +237,7 @@ pub(super) async fn next_page(
     offset: i64,
 ) -> Result<LostPage, sqlx::Error> {
     let name = Arg::Text(target);
-    let now = lock::begin(&mut conn, Lock::Lines).await? + offset;
+    let now = lock::begin(&mut conn, Lock::Relays).await? + offset;
     conn.run(
         &ADOPT_WORKSPACE,
         &[name, Arg::Text(newest.tenant.as_str()), Arg::Int(now)],
@@ -301,7 +301,7 @@ pub(super) async fn note_sent(
          WHERE target = $1 AND resend_restore = $2 AND resend_after_id = $3",
     );
     let after_id = page.record.resend_after_id;
-    let now = lock::begin(&mut conn, Lock::Lines).await? + offset;
+    let now = lock::begin(&mut conn, Lock::Relays).await? + offset;
     let args = [
         Arg::Text(target),
         Arg::Int(signed(page.record.resend_restore)),

@@ -1,57 +1,51 @@
-//! What relays and operators write: a row's whole changeable part, if nobody has claimed it since it was read, and then its line moves up.
+//! Writes a row's state for relays and operators, unless the row has changed since they read it. If the message leaves
+//! its order group, the next one becomes first.
 //!
-//! Call these in a transaction that [`super::lock::begin`] has begun, and nowhere else.
+//! Call these functions only in a transaction that [`super::lock::begin`] has begun.
 
 use std::sync::LazyLock;
 
 use serde::Serialize;
+use storybus_protocol::time::Millis;
 
-use super::State;
 use super::conn::{Arg, Conn, Sql};
+use super::{LastAnswer, State};
 
-/// A place in a line.
+/// A message's position in its order group, as the column `turn` has it. Only the placing writes `waiting`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum Turn {
-    /// No relay has looked at it.
+pub(crate) enum Position {
+    /// A relay has yet to place it.
     New,
-    /// The one of its group that may be under way.
+    /// It is the one message of its group that may be sent.
     First,
 }
 
-/// What is known of the last answer.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize)]
-pub(crate) struct Last {
-    pub(crate) status: Option<u16>,
-    pub(crate) outcome: Option<String>,
-    pub(crate) rule: Option<String>,
-    pub(crate) detail: Option<String>,
-}
-
-/// A row's changeable part, as it is to be; and the claim that it was read under.
+/// The next values of a row's changeable columns, which have the names of these fields.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub(crate) struct Image {
+pub(crate) struct RowUpdate {
     pub(crate) id: i64,
-    /// Written only while this is still the row's fence,
+    /// The update applies only while the row has this fence.
     pub(crate) fence: i64,
-    /// and this still its owner; empty: nobody.
+    /// The update applies only while this relay has the claim. It is empty for a row without a claim.
     pub(crate) owner: String,
-    /// Its fence then: the same for the claim's own settlement, a higher one for everybody else's write, so that the two can be told apart.
+    /// The fence afterwards. The result of a claim keeps it and any other write raises it, so the two can be told apart.
     pub(crate) next_fence: i64,
     pub(crate) state: State,
-    /// `None`: it holds nobody.
-    pub(crate) turn: Option<Turn>,
+    /// With `None`, the message leaves its group.
+    pub(crate) turn: Option<Position>,
     pub(crate) attempts: i64,
     pub(crate) round_attempts: i64,
-    pub(crate) rounds_since: Option<i64>,
+    pub(crate) rounds_since: Option<Millis>,
     pub(crate) round_renewals: i64,
-    pub(crate) due_at: i64,
-    pub(crate) unsure_since: Option<i64>,
-    pub(crate) finished_at: Option<i64>,
+    pub(crate) due_at: Millis,
+    pub(crate) unsure_since: Option<Millis>,
+    pub(crate) finished_at: Option<Millis>,
     #[serde(flatten)]
-    pub(crate) last: Last,
+    pub(crate) last: LastAnswer,
 }
 
+/// Applies the updates `$1`, and ends their claims. It leaves a delivered or refused message alone.
 pub(super) static WRITE: LazyLock<Sql> = LazyLock::new(|| {
     Sql::new(
         "UPDATE sender_log SET state = v.to_state, turn = v.to_turn, attempts = v.to_attempts, round_attempts = v.to_round_attempts,
@@ -71,8 +65,8 @@ pub(super) static WRITE: LazyLock<Sql> = LazyLock::new(|| {
     )
 });
 
-/// A group that nothing is under way of: its lowest in line comes first. What is placed later has a higher id, but for a message that was resent
-/// after its group had been released.
+/// Makes the unfinished message with the lowest id first, in each of the groups `$1` that has no first one. A message
+/// that is placed later has a higher id, unless it was resent after its group had gone on.
 pub(super) static MOVE_UP: LazyLock<Sql> = LazyLock::new(|| {
     Sql::new(
         "UPDATE sender_log SET turn = 'first'
@@ -84,38 +78,38 @@ pub(super) static MOVE_UP: LazyLock<Sql> = LazyLock::new(|| {
     )
 });
 
-/// A line: a target's group.
+/// One order group of a target.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize)]
-pub(crate) struct Line {
+pub(crate) struct OrderGroup {
     pub(crate) target: String,
     pub(crate) group: String,
 }
 
-/// Writes the rows that are still as they were read. The ids of those that were.
-pub(crate) async fn write(conn: &mut Conn<'_>, images: &[Image]) -> Result<Vec<i64>, sqlx::Error> {
-    if images.is_empty() {
+/// Writes the rows that are still as they were read, and returns their ids.
+pub(crate) async fn write(conn: &mut Conn<'_>, updates: &[RowUpdate]) -> Result<Vec<i64>, sqlx::Error> {
+    if updates.is_empty() {
         return Ok(Vec::new());
     }
-    let rows = conn.rows(&WRITE, &[Arg::Text(&rows(images))]).await?;
+    let rows = conn.rows(&WRITE, &[Arg::Text(&rows(updates))]).await?;
     let mut written = Vec::with_capacity(rows.len());
-    let mut lines = Vec::new();
+    let mut groups = Vec::new();
     for row in rows {
         written.push(row.int(0)?);
         if let (Some(group), None) = (row.text_or_null(2)?, row.text_or_null(3)?) {
-            lines.push(Line {
+            groups.push(OrderGroup {
                 target: row.text(1)?,
                 group,
             });
         }
     }
-    move_up(conn, &lines).await?;
+    move_up(conn, &groups).await?;
     Ok(written)
 }
 
-/// Lets the next of each line come first, if nothing of it is.
-pub(crate) async fn move_up(conn: &mut Conn<'_>, lines: &[Line]) -> Result<(), sqlx::Error> {
-    if !lines.is_empty() {
-        conn.defer(&MOVE_UP, &[Arg::Text(&rows(lines))]).await?;
+/// Gives each of these groups a first message, if it has none.
+pub(crate) async fn move_up(conn: &mut Conn<'_>, groups: &[OrderGroup]) -> Result<(), sqlx::Error> {
+    if !groups.is_empty() {
+        conn.defer(&MOVE_UP, &[Arg::Text(&rows(groups))]).await?;
     }
     Ok(())
 }

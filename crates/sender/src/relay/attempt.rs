@@ -17,11 +17,11 @@ use crate::answer::{About, Answer, Left, Outcome, Retry};
 use crate::message::PayloadHash;
 use crate::outbox::evidence::NewEvidence;
 use crate::outbox::resends::StoredReceipt;
-use crate::outbox::step::{Claim, Settling, UNTIL_RELEASED};
-use crate::outbox::write::{Image, Last, Turn};
+use crate::outbox::step::{AttemptResult, Claim, WHILE_HELD};
+use crate::outbox::write::{Position, RowUpdate};
 use crate::outbox::{
-    AWAITING_ORIGINAL, AWAITING_RECEIPT, ArrivalEvidence, ArrivalStatus, DATABASE_CHANGED, FAR, MAY_REPEAT,
-    State,
+    AWAITING_ORIGINAL, AWAITING_RECEIPT, ArrivalEvidence, ArrivalStatus, DATABASE_CHANGED, FAR, LastAnswer,
+    MAY_REPEAT, State,
 };
 use crate::ports::fraction;
 use crate::transport::connection::is_gateway_failure;
@@ -42,40 +42,41 @@ const TIME_HAS_LASTED: Duration = Duration::from_mins(10);
 /// After so many attempts, a throttle is about the message itself. Each of them pauses its target, so they must end.
 const MOST_THROTTLED_ATTEMPTS: i64 = 100;
 
-/// A claim that is over.
+/// A claim whose attempt has ended, and whose result the next step writes.
 #[derive(Debug)]
-pub(super) struct Made {
+pub(super) struct FinishedAttempt {
     pub(super) target: String,
     pub(super) key: String,
+    /// The size of its payload.
     pub(super) bytes: u64,
-    pub(super) settling: Settling,
-    /// `None`: no request was made.
+    pub(super) result: AttemptResult,
+    /// This is `None` if no request was made.
     pub(super) answered: Option<AnsweredAttempt>,
-    /// What the partner said of this sender; `None`: nothing.
-    pub(super) sender: Option<Standing>,
-    /// It stays as it is, for whoever comes next.
-    pub(super) kept: bool,
-    /// The target's own schedule.
+    /// What the answer says about the target. It is `None` if it is only about this message.
+    pub(super) signal: Option<TargetSignal>,
+    /// Whether the message stays pending without a retry of its own, as when the target has refused the sender.
+    pub(super) is_kept: bool,
+    /// The target's own schedule, which EDI partners have.
     pub(super) schedule: Option<Schedule>,
 }
 
-impl Made {
+impl FinishedAttempt {
     pub(super) fn awaits_receipt(&self) -> bool {
-        self.settling.image.last.rule.as_deref() == Some(AWAITING_RECEIPT)
+        self.result.update.last.rule.as_deref() == Some(AWAITING_RECEIPT)
     }
 
     pub(super) fn awaits_original(&self) -> bool {
-        self.settling.pause == UNTIL_RELEASED
+        self.result.delay == WHILE_HELD
     }
 }
 
-/// What an answer says of the sender.
+/// What an answer says about its target.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Standing {
-    /// It may send.
-    Good,
-    /// It failed in a way that may hold for other messages, too.
-    Bad(TargetFailure),
+pub(super) enum TargetSignal {
+    /// The target takes messages from this sender.
+    Working,
+    /// The attempt has failed in a way that may hold for other messages too.
+    Failing(TargetFailure),
 }
 
 impl Relay {
@@ -88,19 +89,19 @@ impl Relay {
         claimed: Duration,
         known_restore: Option<KnownRestore>,
         has_given_up_database: &AtomicBool,
-    ) -> Made {
+    ) -> FinishedAttempt {
         let schedule = transport.schedule();
-        let made = |settling, sender, kept| Made {
+        let made = |result, signal, is_kept| FinishedAttempt {
             target: claim.target.clone(),
             key: claim.key.clone(),
             bytes: claim.body.len() as u64,
-            settling,
+            result,
             answered: None,
-            sender,
-            kept,
+            signal,
+            is_kept,
             schedule,
         };
-        let answered = |made, answer, more, delay| Made {
+        let answered = |made, answer, more, delay| FinishedAttempt {
             answered: Some(AnsweredAttempt {
                 answer,
                 is_retry: claim.attempts + more > 1,
@@ -119,7 +120,7 @@ impl Relay {
                 &claim,
                 &self.owner,
                 0,
-                claim.unsure_before,
+                claim.was_in_doubt,
                 &answer,
                 Verdict::Parked,
                 policy,
@@ -128,7 +129,7 @@ impl Relay {
         }
         let lease_over = claimed + self.lease_of_a_claim(transport);
         let mut last_answer = None;
-        let mut left = claim.unsure_before;
+        let mut left = claim.was_in_doubt;
         let mut more = 0;
         let mut receipt = PublishReceipt::default();
         let (mut evidence, mut findings) = (None, vec![ArrivalEvidence::RefusedAttempt]);
@@ -173,11 +174,11 @@ impl Relay {
                     self.tell(&claim, more, &answer, began, Some(within));
                     let kept = settle(&claim, &self.owner, more, true, &answer, Verdict::Kept, policy);
                     let made = made(
-                        Settling {
-                            pause: millis(within),
+                        AttemptResult {
+                            delay: within,
                             ..kept
                         },
-                        Some(Standing::Good),
+                        Some(TargetSignal::Working),
                         true,
                     );
                     return answered(made, answer, more, Some(within));
@@ -262,8 +263,8 @@ impl Relay {
             let target = claim.target.clone();
             settling.receipt = Some(StoredReceipt { target, receipt });
         }
-        settling.image.turn.take_if(|_| releases_group);
-        let sender = standing(&answer, began, policy, limits, transport);
+        settling.update.turn.take_if(|_| releases_group);
+        let sender = signal_of(&answer, began, policy, limits, transport);
         answered(
             made(settling, sender, verdict == Verdict::Kept),
             answer,
@@ -286,7 +287,7 @@ impl Relay {
     /// The time since the message's first round began, as far as it counts against its patience.
     fn age(&self, claim: &Claim, claimed: Duration, patience: Duration) -> Duration {
         let now = self.clock.elapsed();
-        let stored = Duration::from_millis(u64::try_from(claim.claimed_at - claim.rounds_since).unwrap_or(0));
+        let stored = claim.rounds_since.until(claim.claimed_at);
         let running_for = now.saturating_sub(self.started);
         match stored > patience.saturating_add(TIME_GAP) && running_for < TIME_HAS_LASTED {
             true => running_for,
@@ -312,8 +313,8 @@ impl Relay {
             id: claim.id,
             fence: claim.fence,
             is_first: claim.attempts == 1,
-            is_in_doubt: claim.unsure_before,
-            follows_restore: claim.unsure_before && claim.last.rule.as_deref() == Some(DATABASE_CHANGED),
+            is_in_doubt: claim.was_in_doubt,
+            follows_restore: claim.was_in_doubt && claim.last.rule.as_deref() == Some(DATABASE_CHANGED),
             known_restore,
             has_given_up_database,
         };
@@ -357,19 +358,19 @@ impl Relay {
 }
 
 /// What an answer says about its target. `None`: it is about one message alone.
-fn standing(
+fn signal_of(
     answer: &Answer,
     began: Duration,
     policy: &Policy,
     mut limits: Limits,
     transport: &dyn Transport,
-) -> Option<Standing> {
+) -> Option<TargetSignal> {
     let schedule = transport.schedule();
     let mut requested = None;
     // A partner that does not deduplicate has the rule `MAY_REPEAT` instead.
     let has_failed_at_gateway = answer.left == Left::Maybe && is_gateway_failure(answer.status);
     let kind = match (answer.about, answer.outcome, answer.rule.as_deref()) {
-        (_, Outcome::Accepted | Outcome::Duplicate, _) => return Some(Standing::Good),
+        (_, Outcome::Accepted | Outcome::Duplicate, _) => return Some(TargetSignal::Working),
         (.., Some(rule::MESSAGE_IN_FLIGHT | rule::BATCH_NOT_ATTEMPTED)) => return None,
         (.., Some(MAY_REPEAT)) => {
             limits = doubt_pauses(schedule);
@@ -380,7 +381,7 @@ fn standing(
             }
         }
         // Without a status, our own check has stopped it.
-        (About::Message, Outcome::Refused, _) => return answer.status.map(|_| Standing::Good),
+        (About::Message, Outcome::Refused, _) => return answer.status.map(|_| TargetSignal::Working),
         (About::Sender, ..) if answer.retry != Retry::Backoff => {
             limits.max_delay = schedule.map_or(policy.target_pause, |own| own.pause);
             requested = Some(Some(limits.max_delay).filter(|pause| !pause.is_zero())?);
@@ -409,7 +410,7 @@ fn standing(
         _ if has_failed_at_gateway => TargetFailureKind::GatewayFailed,
         _ => TargetFailureKind::MessageFailed,
     };
-    Some(Standing::Bad(TargetFailure {
+    Some(TargetSignal::Failing(TargetFailure {
         kind,
         began,
         requested,
@@ -456,14 +457,14 @@ fn awaiting(status: u16) -> Answer {
 }
 
 /// The row as this claim found it, still pending.
-fn image(claim: &Claim, owner: &str) -> Image {
-    Image {
+fn update(claim: &Claim, owner: &str) -> RowUpdate {
+    RowUpdate {
         id: claim.id,
         fence: claim.fence,
         next_fence: claim.fence,
         owner: owner.to_owned(),
         state: State::Pending,
-        turn: Some(Turn::First),
+        turn: Some(Position::First),
         attempts: claim.attempts,
         round_attempts: claim.round_attempts,
         rounds_since: Some(claim.rounds_since),
@@ -476,45 +477,45 @@ fn image(claim: &Claim, owner: &str) -> Image {
 }
 
 /// Given back without an attempt.
-fn late(claim: &Claim, owner: &str) -> Settling {
-    Settling {
-        image: Image {
+fn late(claim: &Claim, owner: &str) -> AttemptResult {
+    AttemptResult {
+        update: RowUpdate {
             round_attempts: (claim.round_attempts - 1).max(0),
-            unsure_since: claim.unsure_before.then_some(claim.unsure_since),
-            last: if claim.last == Last::default() {
-                Last {
+            unsure_since: claim.was_in_doubt.then_some(claim.unsure_since),
+            last: if claim.last == LastAnswer::default() {
+                LastAnswer {
                     detail: Some(String::from(
                         "the relay was stopped between the claim and the attempt, which was not made",
                     )),
-                    ..Last::default()
+                    ..LastAnswer::default()
                 }
             } else {
                 // What an answer said tells more.
                 claim.last.clone()
             },
-            ..image(claim, owner)
+            ..update(claim, owner)
         },
-        pause: millis(LATE),
+        delay: LATE,
         evidence: None,
         receipt: None,
     }
 }
 
 /// Given back without an attempt, until the message with the key `original` has ended. Its patience begins then.
-fn held(claim: &Claim, owner: &str, original: String) -> Settling {
-    Settling {
-        image: Image {
+fn held(claim: &Claim, owner: &str, original: String) -> AttemptResult {
+    AttemptResult {
+        update: RowUpdate {
             round_attempts: 0,
             rounds_since: None,
-            unsure_since: claim.unsure_before.then_some(claim.unsure_since),
-            last: Last {
+            unsure_since: claim.was_in_doubt.then_some(claim.unsure_since),
+            last: LastAnswer {
                 rule: Some(AWAITING_ORIGINAL.to_owned()),
                 detail: Some(original),
-                ..Last::default()
+                ..LastAnswer::default()
             },
-            ..image(claim, owner)
+            ..update(claim, owner)
         },
-        pause: UNTIL_RELEASED,
+        delay: WHILE_HELD,
         evidence: None,
         receipt: None,
     }
@@ -529,53 +530,53 @@ pub(crate) fn settle(
     answer: &Answer,
     verdict: Verdict,
     policy: &Policy,
-) -> Settling {
+) -> AttemptResult {
     // What was put off is none of the round's attempts.
     let put_off = i64::from(policy::is_later(answer));
-    let mut image = Image {
+    let mut update = RowUpdate {
         attempts: claim.attempts + more,
         round_attempts: (claim.round_attempts + more - put_off).max(0),
         round_renewals: claim.round_renewals + more,
         unsure_since: left.then_some(claim.unsure_since),
-        last: Last {
+        last: LastAnswer {
             status: answer.status,
             outcome: Some(answer.outcome.as_str().to_owned()),
             rule: answer.rule.as_deref().map(kept),
             detail: answer.detail.as_deref().map(kept),
         },
-        ..image(claim, owner)
+        ..update(claim, owner)
     };
     // The outage before a restore, and the hold and the resend after it, do not count against the message's patience.
     if policy::awaits_restore(answer) && policy.rounds != Rounds::One {
-        image.rounds_since = None;
-        image.round_attempts = 0;
+        update.rounds_since = None;
+        update.round_attempts = 0;
     }
-    let mut pause = 0;
+    let mut delay = Duration::ZERO;
     match verdict {
         Verdict::Delivered => {
-            image.state = State::Delivered;
-            image.turn = None;
+            update.state = State::Delivered;
+            update.turn = None;
         }
         Verdict::Refused => {
-            image.state = State::Refused;
-            image.turn = None;
+            update.state = State::Refused;
+            update.turn = None;
         }
         Verdict::Parked => {
-            image.state = State::Parked;
-            image.turn = policy.parked_turn();
+            update.state = State::Parked;
+            update.turn = policy.parked_position();
         }
-        Verdict::Kept => (image.round_attempts, image.round_renewals) = (0, 0),
+        Verdict::Kept => (update.round_attempts, update.round_renewals) = (0, 0),
         Verdict::Again { after, new_round } => {
             // What is due later than that is taken for written before the database's clock was set back.
-            pause = millis(after.min(FAR));
+            delay = after.min(FAR);
             if new_round {
-                (image.round_attempts, image.round_renewals) = (0, 0);
+                (update.round_attempts, update.round_renewals) = (0, 0);
             }
         }
     }
-    Settling {
-        image,
-        pause,
+    AttemptResult {
+        update,
+        delay,
         evidence: None,
         receipt: None,
     }
@@ -583,8 +584,8 @@ pub(crate) fn settle(
 
 impl Policy {
     /// The place of what is parked.
-    pub(super) fn parked_turn(&self) -> Option<Turn> {
-        self.parked_holds.then_some(Turn::First)
+    pub(super) fn parked_position(&self) -> Option<Position> {
+        self.parked_holds.then_some(Position::First)
     }
 }
 

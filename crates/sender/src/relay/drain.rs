@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::attempt::Made;
+use super::attempt::FinishedAttempt;
 use crate::outbox::State;
 
 /// It waits so long for a retry. A later one is left to the next run.
@@ -17,9 +17,16 @@ pub(super) struct DrainProgress {
 
 impl DrainProgress {
     /// `work_in` is the time until there is something to do: zero while attempts are under way.
-    pub(super) fn is_over(&mut self, settled: &[Made], work_in: Option<Duration>, now: Duration) -> bool {
-        let has_progressed = |made: &Made| {
-            made.settling.image.state != State::Pending || made.awaits_receipt() || made.awaits_original()
+    pub(super) fn is_over(
+        &mut self,
+        settled: &[FinishedAttempt],
+        work_in: Option<Duration>,
+        now: Duration,
+    ) -> bool {
+        let has_progressed = |attempt: &FinishedAttempt| {
+            attempt.result.update.state != State::Pending
+                || attempt.awaits_receipt()
+                || attempt.awaits_original()
         };
         if settled.iter().any(has_progressed) {
             self.failing_since = None;

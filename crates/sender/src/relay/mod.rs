@@ -9,13 +9,13 @@
 
 pub(crate) mod attempt;
 mod drain;
-mod goal;
 mod observer;
 mod pages;
 mod policy;
 mod probe;
 mod republish;
 mod resend;
+mod scope;
 mod stale_saves;
 mod target;
 mod traffic;
@@ -28,10 +28,10 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
-pub use goal::{Fate, Sent};
 pub use observer::{Attempted, Ended, Observer, ResendEvent, StepTaken, Unobserved};
 pub use policy::{OnNo, OnSender, Policy, Rounds, SoFar, Verdict};
 pub use republish::{RepublishError, RepublishOutcome, Republished, republish_since};
+pub use scope::{Fate, Sent};
 pub use target::{Outage, SenderRefusal, TargetChange, TargetCondition, Targets};
 
 use storybus_protocol::time::Millis;
@@ -204,7 +204,7 @@ impl Relay {
     /// A database that fails is tried again for ever ([`Observer::troubled`] hears of it). An error comes only if it still fails half a minute after
     /// the stop: then the messages of the last attempts are sent again, by whichever relay runs when their leases are over.
     pub async fn run(&self, stop: impl Future<Output = ()> + Send) -> Result<(), OutboxError> {
-        self.work(&mut goal::Goal::Everything, stop).await
+        self.work(&mut scope::Scope::Everything, stop).await
     }
 
     /// Sends these messages, by their numbers in the outbox, and ends when each of them is delivered, refused or parked, or cannot be for now (the partner
@@ -218,17 +218,17 @@ impl Relay {
         ids: &[i64],
         stop: impl Future<Output = ()> + Send,
     ) -> Result<Vec<Sent>, OutboxError> {
-        let mut goal = goal::Goal::These(goal::These::new(ids));
-        self.work(&mut goal, stop).await?;
-        match goal {
-            goal::Goal::These(these) => Ok(these.sent(ids)),
-            goal::Goal::Everything => Ok(Vec::new()),
+        let mut scope = scope::Scope::Selection(scope::Selection::new(ids));
+        self.work(&mut scope, stop).await?;
+        match scope {
+            scope::Scope::Selection(these) => Ok(these.sent(ids)),
+            scope::Scope::Everything => Ok(Vec::new()),
         }
     }
 
     /// What is due or leased for longer was written before the database's clock was set back: no pause of this relay's is as long, and none of another's
     /// that has the same policy.
-    fn far(&self, transport: &dyn Transport) -> Duration {
+    fn horizon(&self, transport: &dyn Transport) -> Duration {
         let pause = match self.policy.rounds {
             Rounds::One => Duration::ZERO,
             Rounds::For { pause, .. } => pause,

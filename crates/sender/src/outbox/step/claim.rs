@@ -1,24 +1,32 @@
-//! Claiming: what is due, in the order in which it was due, and what is new, placed as far as there are slots for it.
+//! Claims a target's due messages, the longest due first, and places new messages while it could claim more.
+//!
+//! New messages are placed only on demand, so a backlog of a million rows makes no step slower.
 
 use std::sync::LazyLock;
+use std::time::Duration;
 
 use bytes::Bytes;
+use storybus_protocol::time::Millis;
 
 use super::super::byte_limit::{MAX_BYTES, within_byte_limit};
 use super::super::conn::{Arg, Conn, Reply, Row, Sql, Statement};
 use super::super::entry::{AWAITING_RECEIPT, DATABASE_CHANGED, DATABASE_CHANGED_DETAIL, MAY_REPEAT};
-use super::super::write::{self, Image, Last};
-use super::super::{OutboxError, State, cause, lock};
-use super::{Claim, Parked, Step, Stepped, Stuck, Want, ids, next, singly};
+use super::super::write::{self, RowUpdate};
+use super::super::{LastAnswer, OutboxError, State, cause, lock};
+use super::{
+    Claim, ClaimRequest, ParkedMessage, StepOutcome, StepRequest, UnwritableRow, ids, next_due, row_by_row,
+};
 use crate::message::PayloadHash;
 
-/// How many rows are placed by one statement. A multiple of what a relay has under way, so that the first of many groups come early.
+/// How many rows one statement places. It is several times what a relay sends at once, because many of them may
+/// belong to one group, of which only the first can be claimed.
 const PLACED_AT_ONCE: i64 = 256;
-/// How many times in one step, so that a step stays short whatever waits.
-const LOOKS: usize = 5;
-/// Up to so many bytes, payloads are read as text: at twice the size, but without further round trips.
+/// How often one step looks for due messages again, after it has placed or parked some. This keeps the step short.
+const MAX_FURTHER_LOOKS: usize = 5;
+/// PostgreSQL returns payloads of up to this many bytes as text. That doubles their size, but saves round trips.
 const MAX_BYTES_AS_TEXT: u64 = 512 * 1024;
 
+/// The position of a row that is being placed: it waits if its group has a first message, or an earlier unfinished one.
 const TURN: &str = "CASE
     WHEN order_group IS NULL THEN 'first'
     WHEN EXISTS (SELECT 1 FROM sender_log AS f
@@ -36,19 +44,23 @@ fn update_oldest_new(assignments: &str, returning: &str) -> Sql {
     Sql::each(&update(&within_byte_limit(oldest)), &update(oldest))
 }
 
+/// Places the `$2` oldest new messages of the target `$1`.
 pub(in crate::outbox) static PLACE: LazyLock<Sql> =
     LazyLock::new(|| update_oldest_new(&format!("turn = {TURN}"), ""));
 
-/// [`PLACE`], ahead of everything that is due at `$3` or later.
+/// Does what [`PLACE`] does, and makes those messages due before the time `$3`.
 pub(in crate::outbox) static PLACE_AHEAD: LazyLock<Sql> = LazyLock::new(|| {
     let assignments = format!("turn = {TURN}, due_at = CASE WHEN due_at < $3 THEN due_at ELSE $3 - 1 END");
     update_oldest_new(&assignments, " RETURNING turn")
 });
 
+/// The columns of a [`DueMessage`].
 const COLUMNS: &str =
     "id, fence, attempts, round_attempts, rounds_since, unsure_since, COALESCE(lease_owner, ''), key,
     CAST(octet_length(payload) AS BIGINT), last_status, last_outcome, last_rule, last_detail, due_at";
 
+/// Reads up to `$3` messages of the target `$1` that can be claimed at the time `$2`. A message whose lease has ended is
+/// among them.
 pub(in crate::outbox) static DUE: LazyLock<Sql> = LazyLock::new(|| {
     Sql::new(&format!(
         "SELECT {COLUMNS} FROM sender_log
@@ -56,8 +68,9 @@ pub(in crate::outbox) static DUE: LazyLock<Sql> = LazyLock::new(|| {
     ))
 });
 
-/// The newest message that was never sent: the least like those that failed, and it cannot have arrived.
-pub(in crate::outbox) static PROBE: LazyLock<Sql> = LazyLock::new(|| {
+/// Reads the newest due message that has had no attempt. It is the best test of a target after a pause, because it is
+/// least like the messages that have failed.
+pub(in crate::outbox) static NEWEST_UNTRIED: LazyLock<Sql> = LazyLock::new(|| {
     Sql::new(&format!(
         "SELECT {COLUMNS} FROM sender_log
          WHERE target = $1 AND turn = 'first' AND state = 'pending' AND due_at <= $2 AND attempts = 0
@@ -65,8 +78,8 @@ pub(in crate::outbox) static PROBE: LazyLock<Sql> = LazyLock::new(|| {
     ))
 });
 
-/// [`DUE`] of given messages. It is written so that the database uses only the index of the ids.
-pub(in crate::outbox) static ONLY_DUE: LazyLock<Sql> = LazyLock::new(|| {
+/// Does what [`DUE`] does among the ids `$1`. Its `COALESCE` and `||` leave the database only the index of the ids.
+pub(in crate::outbox) static DUE_AMONG: LazyLock<Sql> = LazyLock::new(|| {
     Sql::new(&format!(
         "SELECT {COLUMNS} FROM sender_log
          WHERE id IN (SELECT CAST(value ->> 'id' AS BIGINT) FROM {{rows}}) AND COALESCE(target, '') = $2 AND COALESCE(turn, '') = 'first'
@@ -74,6 +87,8 @@ pub(in crate::outbox) static ONLY_DUE: LazyLock<Sql> = LazyLock::new(|| {
     ))
 });
 
+/// Claims the ids `$1` at the time `$2` for the owner `$3`, until `$4`. It counts the attempt and puts the message in
+/// doubt before any request, because the relay may die before it can write a result.
 pub(in crate::outbox) static CLAIM: LazyLock<Sql> = LazyLock::new(|| {
     Sql::new(
         "UPDATE sender_log SET attempts = attempts + 1, round_attempts = round_attempts + 1, fence = fence + 1,
@@ -85,6 +100,7 @@ pub(in crate::outbox) static CLAIM: LazyLock<Sql> = LazyLock::new(|| {
     )
 });
 
+/// A plain `INSERT` into SQLite cannot compute the hash, so the first claim stores it.
 static FILL_HASH: LazyLock<Sql> = LazyLock::new(|| {
     Sql::new("UPDATE sender_log SET payload_hash = $2 WHERE id = $1 AND payload_hash IS NULL")
 });
@@ -93,116 +109,180 @@ fn count(number: usize) -> i64 {
     i64::try_from(number).unwrap_or(i64::MAX)
 }
 
-/// [`claim`] for several targets. They have no row in common, so their statements share round trips.
+/// A row of [`DUE`], without its payload.
+#[derive(Debug)]
+struct DueMessage {
+    id: i64,
+    fence: i64,
+    attempts: i64,
+    round_attempts: i64,
+    rounds_since: Option<Millis>,
+    unsure_since: Option<Millis>,
+    /// The relay whose lease has ended without a result. It is empty if the last claim has its result.
+    owner: String,
+    key: String,
+    size: u64,
+    last: LastAnswer,
+    due_at: Millis,
+}
+
+impl DueMessage {
+    fn read(row: &Row) -> Result<Self, sqlx::Error> {
+        Ok(Self {
+            id: row.int(0)?,
+            fence: row.int(1)?,
+            attempts: row.int(2)?,
+            round_attempts: row.int(3)?,
+            rounds_since: row.int_or_null(4)?.map(Millis),
+            unsure_since: row.int_or_null(5)?.map(Millis),
+            owner: row.text(6)?,
+            key: row.text(7)?,
+            size: u64::try_from(row.int(8)?).unwrap_or(0),
+            last: LastAnswer {
+                status: row.int_or_null(9)?.and_then(|status| u16::try_from(status).ok()),
+                outcome: row.text_or_null(10)?,
+                rule: row.text_or_null(11)?,
+                detail: row.text_or_null(12)?,
+            },
+            due_at: Millis(row.int(13)?),
+        })
+    }
+
+    /// The rule and the detail with which it must be parked, if it must not be sent again.
+    fn reason_to_park(
+        &self,
+        step: &StepRequest<'_>,
+        request: &ClaimRequest<'_>,
+        now: Millis,
+    ) -> Option<(&'static str, String)> {
+        let is_abandoned = !self.owner.is_empty();
+        if self
+            .unsure_since
+            .is_some_and(|since| since.until(now) >= request.memory)
+        {
+            return Some((
+                MAY_REPEAT,
+                detail_of_doubt(&self.last, request.memory, is_abandoned),
+            ));
+        }
+        // A command does not give up a message that is only ahead of its own. That is for a running relay to do.
+        let is_selected = step.selection.is_none_or(|selected| selected.contains(&self.id));
+        let ends_relays = is_selected
+            && is_abandoned
+            && self.round_attempts >= request.max_abandoned_attempts
+            && self
+                .rounds_since
+                .is_some_and(|since| now >= since.plus(request.patience));
+        ends_relays.then(|| (RULE_RELAYS_ENDED, DETAIL_RELAYS_ENDED.to_owned()))
+    }
+}
+
+/// Does [`claim`] for several targets. They have no row in common, so their statements share round trips.
 pub(super) async fn claim_all(
     conn: &mut Conn<'_>,
-    step: &Step<'_>,
-    wants: &[&Want<'_>],
-    now: i64,
-    done: &mut Stepped,
+    step: &StepRequest<'_>,
+    requests: &[&ClaimRequest<'_>],
+    now: Millis,
+    outcome: &mut StepOutcome,
 ) -> Result<(), OutboxError> {
-    if step.singly || wants.len() < 2 {
-        for want in wants {
-            claim(conn, step, want, now, None, done).await?;
+    if step.is_row_by_row || requests.len() < 2 {
+        for request in requests {
+            claim(conn, step, request, now, None, outcome).await?;
         }
         return Ok(());
     }
-    let (members, rounds) = conn.share(wants.len());
-    let mut tasks = Vec::with_capacity(wants.len());
-    for (member, &want) in members.into_iter().zip(wants) {
+    // Each task gets a member of this transaction, and `rounds` sends the next statements of all tasks together.
+    let (members, rounds) = conn.share(requests.len());
+    let mut tasks = Vec::with_capacity(requests.len());
+    for (member, &request) in members.into_iter().zip(requests) {
         tasks.push(async move {
-            let mut part = Stepped::default();
-            claim(&mut member.conn(), step, want, now, None, &mut part).await?;
+            let mut part = StepOutcome::default();
+            claim(&mut member.conn(), step, request, now, None, &mut part).await?;
             Ok::<_, OutboxError>(part)
         });
     }
     for part in rounds.run(conn, tasks).await.map_err(|(_, error)| error)? {
-        done.claims.extend(part.claims);
-        done.parked.extend(part.parked);
-        done.more |= part.more;
-        if let Some(due_in) = part.due_in {
-            done.is_due_in(due_in);
+        outcome.claims.extend(part.claims);
+        outcome.parked.extend(part.parked);
+        outcome.has_more_work |= part.has_more_work;
+        if let Some(due_in) = part.next_due_in {
+            outcome.note_due_in(due_in);
         }
     }
     Ok(())
 }
 
-/// Claims what is due of a target, and places what is new as long as there are slots for it.
+/// Claims one target's due messages. While the request has room, it places new messages and looks again.
+///
+/// With `candidates`, it claims only among those ids, and places nothing.
 pub(super) async fn claim(
     conn: &mut Conn<'_>,
-    step: &Step<'_>,
-    want: &Want<'_>,
-    now: i64,
-    lines: Option<&[i64]>,
-    done: &mut Stepped,
+    step: &StepRequest<'_>,
+    request: &ClaimRequest<'_>,
+    now: Millis,
+    candidates: Option<&[i64]>,
+    outcome: &mut StepOutcome,
 ) -> Result<(), OutboxError> {
-    let mut slots = want.slots;
-    let mut bytes = want.bytes;
-    let mut probe = Vec::new();
-    let place = [Arg::Text(want.target), Arg::Int(PLACED_AT_ONCE)];
-    if want.prefers_newest && lines.is_none() {
+    let mut messages_left = request.max_messages;
+    let mut bytes_left = request.max_bytes;
+    let target = Arg::Text(request.target);
+    let place = [target, Arg::Int(PLACED_AT_ONCE)];
+    let mut newest = Vec::new();
+    if request.prefers_newest && candidates.is_none() {
         conn.defer(&PLACE, &place).await?;
-        probe = conn
-            .rows(&PROBE, &[Arg::Text(want.target), Arg::Int(now)])
-            .await?;
+        newest = conn.rows(&NEWEST_UNTRIED, &[target, Arg::Int(now.0)]).await?;
     }
     for look in 0.. {
-        let limit = count(slots);
-        let due = match lines {
-            None if !probe.is_empty() => std::mem::take(&mut probe),
-            None => {
-                conn.rows(&DUE, &[Arg::Text(want.target), Arg::Int(now), Arg::Int(limit)])
+        let (time, limit) = (Arg::Int(now.0), Arg::Int(count(messages_left)));
+        let rows = match candidates {
+            None if !newest.is_empty() => std::mem::take(&mut newest),
+            None => conn.rows(&DUE, &[target, time, limit]).await?,
+            Some(candidates) => {
+                conn.rows(&DUE_AMONG, &[Arg::Text(&ids(candidates)), target, time, limit])
                     .await?
             }
-            Some(lines) => {
-                conn.rows(
-                    &ONLY_DUE,
-                    &[
-                        Arg::Text(&ids(lines)),
-                        Arg::Text(want.target),
-                        Arg::Int(now),
-                        Arg::Int(limit),
-                    ],
-                )
-                .await?
-            }
         };
+        let due = rows.iter().map(DueMessage::read).collect::<Result<Vec<_>, _>>()?;
         let found = due.len();
-        let retries_since = first_due_of_retries(&due)?;
-        let chosen = choose(conn, step, want, now, due, &mut bytes, done).await?;
-        slots -= chosen.len();
-        let is_full = bytes == 0 || slots == 0;
-        // If some were parked instead, it looks again before it places anything.
-        let has_all = !is_full && look < LOOKS && found == chosen.len();
+        let are_all_retries = due.iter().all(|it| it.attempts > 0);
+        let first_retry_due_at = due.first().filter(|_| are_all_retries).map(|it| it.due_at);
+        let chosen = choose_or_park(conn, step, request, now, due, &mut bytes_left, outcome).await?;
+        messages_left -= chosen.len();
+        let is_full = bytes_left == 0 || messages_left == 0;
+        // If some messages were parked, others may be due behind them. So it looks again before it places anything.
+        let has_claimed_all_due = !is_full && look < MAX_FURTHER_LOOKS && found == chosen.len();
+        // These statements share a round trip with the claim.
         let mut then: Vec<Statement<'_>> = Vec::new();
-        if has_all && lines.is_none() {
-            then.extend([(&*PLACE, &place[..]), (&*next::NEXT_DUE, &place[..1])]);
+        if has_claimed_all_due && candidates.is_none() {
+            then.extend([(&*PLACE, &place[..]), (&*next_due::NEXT_DUE, &place[..1])]);
         }
-        let replies = if step.singly {
-            take_singly(conn, step, want, now, &chosen, done).await?;
+        let replies = if step.is_row_by_row {
+            claim_row_by_row(conn, step, request, now, &chosen, outcome).await?;
             conn.batch(&then).await?
         } else {
-            take(conn, step, want, now, &chosen, &then, done).await?
+            claim_chosen(conn, step, request, now, &chosen, &then, outcome).await?
         };
-        // There may be more, for the next step, when there are slots again.
+        // More messages may be due. A later step claims them, when attempts have ended.
         if is_full {
-            if let (Some(due_at), None) = (retries_since, lines) {
-                place_ahead(conn, want, due_at).await?;
+            if let (Some(due_at), None) = (first_retry_due_at, candidates) {
+                place_ahead(conn, request, due_at).await?;
             }
             break;
         }
-        if look == LOOKS {
-            done.more = true;
+        if look == MAX_FURTHER_LOOKS {
+            outcome.has_more_work = true;
             break;
         }
-        match (lines, &replies[..]) {
-            (Some(lines), _) if has_all => {
-                let args = [Arg::Text(&ids(lines)), Arg::Text(want.target)];
-                let due = conn.rows(&next::ONLY_NEXT_DUE, &args).await?;
-                return next::learn(conn, want, now, Some(lines), &due, done).await;
+        // The loop ends once nothing is due and nothing is left to place.
+        match (candidates, &replies[..]) {
+            (Some(candidates), _) if has_claimed_all_due => {
+                let due = conn
+                    .rows(&next_due::NEXT_DUE_AMONG, &[Arg::Text(&ids(candidates)), target])
+                    .await?;
+                return next_due::note(conn, request, now, Some(candidates), &due, outcome).await;
             }
             (None, [placed, due]) if placed.written == 0 => {
-                return next::learn(conn, want, now, None, &due.rows, done).await;
+                return next_due::note(conn, request, now, None, &due.rows, outcome).await;
             }
             _ => {}
         }
@@ -210,22 +290,16 @@ pub(super) async fn claim(
     Ok(())
 }
 
-/// When the first of these rows was due, if they all have been attempted before.
-fn first_due_of_retries(due: &[Row]) -> Result<Option<i64>, sqlx::Error> {
-    for row in due {
-        if row.int(2)? == 0 {
-            return Ok(None);
-        }
-    }
-    due.first().map(|row| row.int(13)).transpose()
-}
-
-/// After retries have taken all slots, new messages get the next ones. Otherwise a new message would
+/// Lets new messages go first in the next step, after retries have filled this one. Otherwise a new message would
 /// wait for as long as any retry is due.
-async fn place_ahead(conn: &mut Conn<'_>, want: &Want<'_>, due_at: i64) -> Result<(), sqlx::Error> {
-    let mut limit = count(want.slots);
-    for _ in 0..LOOKS {
-        let args = [Arg::Text(want.target), Arg::Int(limit), Arg::Int(due_at)];
+async fn place_ahead(
+    conn: &mut Conn<'_>,
+    request: &ClaimRequest<'_>,
+    due_at: Millis,
+) -> Result<(), sqlx::Error> {
+    let mut limit = count(request.max_messages);
+    for _ in 0..MAX_FURTHER_LOOKS {
+        let args = [Arg::Text(request.target), Arg::Int(limit), Arg::Int(due_at.0)];
         let placed = conn.rows(&PLACE_AHEAD, &args).await?;
         let is_first = |row: &Row| row.text(0).is_ok_and(|turn| turn == "first");
         if placed.is_empty() || placed.iter().any(is_first) {
@@ -237,131 +311,107 @@ async fn place_ahead(conn: &mut Conn<'_>, want: &Want<'_>, due_at: i64) -> Resul
     Ok(())
 }
 
-/// A message that is to be sent.
-#[derive(Debug, Clone)]
-struct Chosen {
-    id: i64,
-    key: String,
-    size: u64,
-    unsure_before: bool,
-    last: Last,
-}
-
-/// Of what is due: what is to be sent. What must not be sent any more is parked here.
-async fn choose(
+/// Returns the due messages to claim, and parks those that must not be sent again. It takes their sizes from
+/// `bytes_left`, and sets that to 0 if the step has no room for the next message.
+async fn choose_or_park(
     conn: &mut Conn<'_>,
-    step: &Step<'_>,
-    want: &Want<'_>,
-    now: i64,
-    due: Vec<Row>,
-    bytes: &mut u64,
-    done: &mut Stepped,
-) -> Result<Vec<Chosen>, OutboxError> {
+    step: &StepRequest<'_>,
+    request: &ClaimRequest<'_>,
+    now: Millis,
+    due: Vec<DueMessage>,
+    bytes_left: &mut u64,
+    outcome: &mut StepOutcome,
+) -> Result<Vec<DueMessage>, OutboxError> {
     let mut chosen = Vec::with_capacity(due.len());
-    let (mut parking, mut parked_bytes) = (Vec::new(), 0);
-    for row in due {
+    let (mut to_park, mut parked_bytes) = (Vec::new(), 0);
+    for mut message in due {
         if parked_bytes >= MAX_BYTES {
-            (*bytes, done.more) = (0, true);
+            *bytes_left = 0;
+            outcome.has_more_work = true;
             break;
         }
-        let id = row.int(0)?;
-        let size = u64::try_from(row.int(8)?).unwrap_or(0);
-        let unsure_since = row.int_or_null(5)?;
-        let round_attempts = row.int(3)?;
-        let owner = row.text(6)?;
-        // An attempt may lie ahead, after the clock was set back.
-        let forgotten = unsure_since.is_some_and(|since| now.saturating_sub(since).max(0) >= want.memory);
-        let rounds_since = row.int_or_null(4)?;
-        // Of given messages' lines: what is not given is a relay's to give up, by its own policy.
-        let ours = step.only.is_none_or(|given| given.contains(&id));
-        let deserted = ours
-            && !owner.is_empty()
-            && round_attempts >= want.deserted_after
-            && rounds_since.is_some_and(|since| now.saturating_sub(since) >= want.given_up_after);
-        let mut last = Last {
-            status: row.int_or_null(9)?.and_then(|status| u16::try_from(status).ok()),
-            outcome: row.text_or_null(10)?,
-            rule: row.text_or_null(11)?,
-            detail: row.text_or_null(12)?,
-        };
-        if forgotten || deserted {
-            let (rule, detail) = match forgotten {
-                true => (MAY_REPEAT, doubt(&last, want.memory, !owner.is_empty())),
-                false => (RULE_DESERTED, DETAIL_DESERTED.to_owned()),
-            };
-            (last.rule, last.detail) = (Some(rule.to_owned()), Some(detail));
-            let attempts = row.int(2)?;
-            done.parked.push(Parked {
-                id,
-                target: want.target.to_owned(),
-                key: row.text(7)?,
-                attempts,
-                last: last.clone(),
-            });
-            let fence = row.int(1)?;
-            parking.push(Image {
-                id,
-                fence,
-                next_fence: fence + 1,
-                owner,
-                state: State::Parked,
-                turn: want.parked_turn,
-                attempts,
-                round_attempts,
-                rounds_since,
-                round_renewals: 0,
-                due_at: now,
-                unsure_since,
-                finished_at: Some(now),
-                last,
-            });
-            parked_bytes += size;
+        if let Some((rule, detail)) = message.reason_to_park(step, request, now) {
+            message.last.rule = Some(rule.to_owned());
+            message.last.detail = Some(detail);
+            parked_bytes += message.size;
+            to_park.push(message);
             continue;
         }
-        if size > *bytes && !(chosen.is_empty() && *bytes == want.bytes) {
-            *bytes = 0;
+        let is_first_of_step = chosen.is_empty() && *bytes_left == request.max_bytes;
+        if message.size > *bytes_left && !is_first_of_step {
+            *bytes_left = 0;
             break;
         }
-        *bytes = bytes.saturating_sub(size);
-        chosen.push(Chosen {
-            id,
-            key: row.text(7)?,
-            size,
-            unsure_before: unsure_since.is_some(),
-            last,
-        });
+        *bytes_left = bytes_left.saturating_sub(message.size);
+        chosen.push(message);
     }
-    if step.singly {
-        let written = singly::write(conn, &parking, &mut done.stuck).await?;
-        let mut of_these = Vec::new();
-        done.parked.retain(|parked| {
-            let kept = written.contains(&parked.id) || parking.iter().all(|image| image.id != parked.id);
-            if !kept {
-                of_these.push((parked.id, parked.target.clone(), parked.key.clone()));
-            }
-            kept
-        });
-        for (id, target, key) in of_these {
-            if let Some(stuck) = done.stuck.get_mut(&id) {
-                stuck.name = Some((target, key));
-            }
-        }
-    } else {
-        write::write(conn, &parking).await?;
-    }
+    park(conn, step, request, now, to_park, outcome).await?;
     Ok(chosen)
 }
 
-/// The detail of a message that may have arrived, and that its partner would not recognise.
-fn doubt(last: &Last, memory: i64, is_leased: bool) -> String {
+async fn park(
+    conn: &mut Conn<'_>,
+    step: &StepRequest<'_>,
+    request: &ClaimRequest<'_>,
+    now: Millis,
+    messages: Vec<DueMessage>,
+    outcome: &mut StepOutcome,
+) -> Result<(), OutboxError> {
+    let updates = Vec::from_iter(messages.iter().map(|message| RowUpdate {
+        id: message.id,
+        fence: message.fence,
+        next_fence: message.fence + 1,
+        owner: message.owner.clone(),
+        state: State::Parked,
+        turn: request.parked_position,
+        attempts: message.attempts,
+        round_attempts: message.round_attempts,
+        rounds_since: message.rounds_since,
+        round_renewals: 0,
+        due_at: now,
+        unsure_since: message.unsure_since,
+        finished_at: Some(now),
+        last: message.last.clone(),
+    }));
+    let written = if step.is_row_by_row {
+        row_by_row::write(conn, &updates, &mut outcome.unwritable).await?
+    } else {
+        write::write(conn, &updates).await?.into_iter().collect()
+    };
+    for DueMessage {
+        id,
+        key,
+        attempts,
+        last,
+        ..
+    } in messages
+    {
+        let target = request.target.to_owned();
+        if written.contains(&id) {
+            outcome.parked.push(ParkedMessage {
+                id,
+                target,
+                key,
+                attempts,
+                last,
+            });
+        } else if let Some(row) = outcome.unwritable.get_mut(&id) {
+            row.name = Some((target, key));
+        }
+    }
+    Ok(())
+}
+
+/// The detail of a message that may have arrived, and that its target would not recognise. It begins with the cause.
+fn detail_of_doubt(last: &LastAnswer, memory: Duration, is_abandoned: bool) -> String {
     const MAY_HAVE_ARRIVED: &str = "an attempt may have arrived, and the partner does not deduplicate";
     let (cause, what) = match last.rule.as_deref() {
         Some(DATABASE_CHANGED) => (DATABASE_CHANGED, DATABASE_CHANGED_DETAIL),
-        _ if memory > 0 => (
+        _ if !memory.is_zero() => (
             MAY_REPEAT,
             "it may have arrived longer ago than the partner remembers keys",
         ),
-        _ if is_leased => (cause::INTERRUPTED, MAY_HAVE_ARRIVED),
+        _ if is_abandoned => (cause::INTERRUPTED, MAY_HAVE_ARRIVED),
         Some(AWAITING_RECEIPT) => (cause::NO_RECEIPT, MAY_HAVE_ARRIVED),
         rule => (rule.unwrap_or(cause::NO_ANSWER), MAY_HAVE_ARRIVED),
     };
@@ -375,62 +425,71 @@ fn doubt(last: &Last, memory: i64, is_leased: bool) -> String {
 
 const ADVICE_IN_DOUBT: &str =
     "sending it again could deliver it twice. Ask the partner, then confirm it or resend it";
-/// The rule of a message during whose attempts relay after relay ended.
-const RULE_DESERTED: &str = "sender.relays_ended";
-const DETAIL_DESERTED: &str = "relays ended, or lost their leases, while they were sending it, again and again: look at their logs before resending it";
+/// The rule of a message during whose attempts one relay after another has ended.
+const RULE_RELAYS_ENDED: &str = "sender.relays_ended";
+const DETAIL_RELAYS_ENDED: &str = "relays ended, or lost their leases, while they were sending it, again and again: look at their logs before resending it";
 
-/// [`take`], each for itself.
-async fn take_singly(
+/// Claims each message in its own savepoint, and notes those that the database refuses.
+async fn claim_row_by_row(
     conn: &mut Conn<'_>,
-    step: &Step<'_>,
-    want: &Want<'_>,
-    now: i64,
-    chosen: &[Chosen],
-    done: &mut Stepped,
+    step: &StepRequest<'_>,
+    request: &ClaimRequest<'_>,
+    now: Millis,
+    chosen: &[DueMessage],
+    outcome: &mut StepOutcome,
 ) -> Result<(), OutboxError> {
-    for one in chosen {
+    for message in chosen {
         lock::part(conn).await?;
-        let result = take(conn, step, want, now, std::slice::from_ref(one), &[], done).await;
+        let result = claim_chosen(
+            conn,
+            step,
+            request,
+            now,
+            std::slice::from_ref(message),
+            &[],
+            outcome,
+        )
+        .await;
         lock::end_part(conn, result.is_ok()).await?;
         if let Err(error) = result {
-            let stuck = Stuck {
-                name: Some((want.target.to_owned(), one.key.clone())),
-                trouble: singly::of_a_row(error)?,
+            let row = UnwritableRow {
+                name: Some((request.target.to_owned(), message.key.clone())),
+                trouble: row_by_row::trouble_of_row(error)?,
             };
-            done.stuck.insert(one.id, stuck);
+            outcome.unwritable.insert(message.id, row);
         }
     }
     Ok(())
 }
 
-/// Claims them, and runs the statements `then`, whose replies it returns.
-async fn take(
+/// Claims the chosen messages and reads their payloads. It also runs the statements `then`, and returns their replies.
+async fn claim_chosen(
     conn: &mut Conn<'_>,
-    step: &Step<'_>,
-    want: &Want<'_>,
-    now: i64,
-    chosen: &[Chosen],
+    step: &StepRequest<'_>,
+    request: &ClaimRequest<'_>,
+    now: Millis,
+    chosen: &[DueMessage],
     then: &[Statement<'_>],
-    done: &mut Stepped,
+    outcome: &mut StepOutcome,
 ) -> Result<Vec<Reply>, OutboxError> {
     if chosen.is_empty() {
         return Ok(conn.batch(then).await?);
     }
-    let ids = ids(&chosen.iter().map(|one| one.id).collect::<Vec<_>>());
+    let ids = ids(&chosen.iter().map(|it| it.id).collect::<Vec<_>>());
     let args = [
         Arg::Text(&ids),
-        Arg::Int(now),
+        Arg::Int(now.0),
         Arg::Text(step.owner),
-        Arg::Int(now.saturating_add(want.lease)),
+        Arg::Int(now.plus(request.lease).0),
     ];
-    let is_large = chosen.iter().map(|one| one.size).sum::<u64>() > MAX_BYTES_AS_TEXT;
+    let is_large = chosen.iter().map(|it| it.size).sum::<u64>() > MAX_BYTES_AS_TEXT;
     let claim = if is_large { CLAIM.bound() } else { CLAIM.clone() };
     let mut replies = conn.batch(&[&[(&claim, &args[..])], then].concat()).await?;
     let rows = replies.remove(0).rows;
     let mut claims = Vec::with_capacity(rows.len());
     for row in rows {
         let (id, body) = (row.int(0)?, Bytes::from(row.bytes(2)?));
-        let Some(one) = chosen.iter().find(|one| one.id == id) else {
+        let Some(before) = chosen.iter().find(|it| it.id == id) else {
             continue;
         };
         let hash = row.bytes_or_null(4)?;
@@ -440,7 +499,7 @@ async fn take(
         }
         claims.push(Claim {
             id,
-            target: want.target.to_owned(),
+            target: request.target.to_owned(),
             key: row.text(1)?,
             body,
             hash,
@@ -448,16 +507,16 @@ async fn take(
             fence: row.int(5)?,
             attempts: row.int(6)?,
             round_attempts: row.int(7)?,
-            rounds_since: row.int(8)?,
+            rounds_since: Millis(row.int(8)?),
             claimed_at: now,
-            unsure_since: row.int(9)?,
-            unsure_before: one.unsure_before,
+            unsure_since: Millis(row.int(9)?),
+            was_in_doubt: before.unsure_since.is_some(),
             round_renewals: row.int(10)?,
-            last: one.last.clone(),
+            last: before.last.clone(),
         });
     }
-    // In the order in which they were chosen: what has waited longest is sent first.
-    claims.sort_by_key(|claim: &Claim| chosen.iter().position(|one| one.id == claim.id));
-    done.claims.append(&mut claims);
+    // `RETURNING` has no order, and the message that has waited longest must be sent first.
+    claims.sort_by_key(|claim: &Claim| chosen.iter().position(|it| it.id == claim.id));
+    outcome.claims.append(&mut claims);
     Ok(replies)
 }

@@ -1,19 +1,55 @@
-//! A relay's step: one transaction that settles what came back, moves the lines up, places what is new, and claims.
+//! A relay's step: one transaction that writes the results of finished attempts, and claims the next messages.
+//!
+//! The step makes no request to a target. The relay's loop (`relay/work`) does that between steps, for the messages
+//! that a step has claimed. Steps of all relays take one lock, so they run one after another.
+//!
+//! # What a step does
+//!
+//! 1. It begins the transaction, and reads the database's time. All times of the step come from that clock.
+//! 2. It *settles* each finished attempt: it writes the message's next state, if the claim is still valid. When a
+//!    message leaves its order group, the next one of the group becomes first.
+//! 3. It puts unfinished messages in doubt if the database has failed over (`outbox/failover`), and corrects the
+//!    times of a clock that was ahead (`rewind`). While messages are left to put in doubt, it claims nothing.
+//! 4. For each target it claims the messages that are first in their groups and due (`claim`). It parks a message
+//!    instead if another attempt could deliver it twice, or if relays keep dying during its attempts.
+//! 5. It commits, and reports when the next message is due (`next_due`).
+//!
+//! # The words
+//!
+//! | word | column | meaning |
+//! |---|---|---|
+//! | position | `turn` | `new`: no relay has looked at it. `waiting`: it is behind another of its group. `first`: it may be claimed, or it is parked and holds its group. `NULL`: it has left its group |
+//! | place | | to give a `new` message the position `first` or `waiting`. A message without a group is always first |
+//! | claim, lease | `lease_owner`, `lease_until` | a relay's right to send a message, and the time for which it lasts. The message is due again when the lease ends, so a dead relay loses nothing |
+//! | fence | `fence` | a number that each claim, and each write of anyone but the claim's owner, raises. A result with an older number is ignored |
+//! | in doubt | `unsure_since` | an attempt may have arrived. The claim sets it before any request, and only a result or an operator takes it back |
+//! | round | `round_attempts`, `rounds_since` | some quick attempts. A longer pause follows each round, until the patience is over |
+//! | held | `due_at` | a correction that waits for its original, outside of any group (`held`) |
+//!
+//! # After a failure
+//!
+//! The step commits whole or not at all. If its commit was not answered, the relay repeats the step with the same
+//! results, and those that were written count as settled. Its claims are then unknown to the relay, and wait for the
+//! end of their leases. If the database refuses one row, the next steps write each row in a savepoint (`row_by_row`).
+//!
+//! A relay that ends after some given messages, as in `storybus send`, passes them as its `selection`.
 
 mod claim;
 mod held;
-mod next;
-mod only;
+mod next_due;
 mod rewind;
-mod singly;
+mod row_by_row;
+mod selection;
 mod targets;
 
 use std::collections::{BTreeMap, HashSet, VecDeque};
 use std::sync::LazyLock;
+use std::time::Duration;
 
 use bytes::Bytes;
 use serde::Serialize;
 use storybus_client::resend::KnownRestore;
+use storybus_protocol::time::Millis;
 
 use super::conn::{Arg, Conn, Sql};
 use super::enqueue::parse_state;
@@ -21,204 +57,219 @@ use super::evidence::{self, NewEvidence};
 use super::failover::FailoverWatch;
 use super::lock;
 use super::resends::{self, StoredReceipt};
-use super::write::{self, Image, Last, Turn, rows};
-use super::{OutboxError, State, Trouble};
+use super::write::{self, Position, RowUpdate, rows};
+use super::{LastAnswer, OutboxError, State, Trouble};
 
 #[cfg(test)]
-pub(super) use claim::{CLAIM, DUE, ONLY_DUE, PLACE, PLACE_AHEAD, PROBE};
+pub(super) use claim::{CLAIM, DUE, DUE_AMONG, NEWEST_UNTRIED, PLACE, PLACE_AHEAD};
 #[cfg(test)]
 pub(super) use held::RELEASE;
-pub(crate) use held::UNTIL_RELEASED;
+pub(crate) use held::{UNTIL_RELEASED, WHILE_HELD};
 #[cfg(test)]
-pub(super) use next::{FAR_AHEAD, NEARER, NEXT_DUE, ONLY_NEXT_DUE};
+pub(super) use next_due::{BEYOND_HORIZON, MOVE_EARLIER, NEXT_DUE, NEXT_DUE_AMONG};
 #[cfg(test)]
-pub(super) use only::{ONLY_PLACE, ONLY_STANDINGS};
+pub(super) use selection::{PLACE_SELECTED, SELECTED_PROGRESS};
 #[cfg(test)]
 pub(super) use targets::TARGETS;
 pub(super) use targets::target_names;
 
-/// What a relay wants of a target.
+/// How much a step may claim for one target, and by which limits it parks that target's messages.
 #[derive(Debug)]
-pub(crate) struct Want<'a> {
+pub(crate) struct ClaimRequest<'a> {
     pub(crate) target: &'a str,
-    /// At most so many messages,
-    pub(crate) slots: usize,
-    /// and so many bytes of them together; but one, however large.
-    pub(crate) bytes: u64,
-    /// How long its partner remembers a key, less the time that an attempt may take.
-    pub(crate) memory: i64,
-    /// What parks it without a settlement: so many attempts in a round, the last of whose owners never came back,
-    pub(crate) deserted_after: i64,
-    /// and so many milliseconds since its first round began.
-    pub(crate) given_up_after: i64,
-    /// How long a claim lasts, in milliseconds.
-    pub(crate) lease: i64,
-    /// As [`Step::far`], for this target.
-    pub(crate) far: i64,
-    /// The place of what is parked.
-    pub(crate) parked_turn: Option<Turn>,
-    /// Whether the target has paused, perhaps for bad messages. Then the newest message goes first.
+    /// The most messages to claim.
+    pub(crate) max_messages: usize,
+    /// The most bytes to claim. One message is claimed even if it is larger.
+    pub(crate) max_bytes: u64,
+    /// How long the target recognises a key, less the time that an attempt may take. A message that has been in doubt
+    /// for this long is parked. It is zero for a target that does not deduplicate.
+    pub(crate) memory: Duration,
+    /// A message is parked if its last lease ran out without a result, its round has had this many attempts, and its
+    /// `patience` is over. The message itself may be what ends the relays.
+    pub(crate) max_abandoned_attempts: i64,
+    /// How long a message is retried, counted from the start of its first round.
+    pub(crate) patience: Duration,
+    /// How long a claim lasts.
+    pub(crate) lease: Duration,
+    /// The [`StepRequest::horizon`] of this target.
+    pub(crate) horizon: Duration,
+    /// The position of a message that the step parks. With `None`, its group goes on without it.
+    pub(crate) parked_position: Option<Position>,
+    /// Whether to claim the newest untried message first. After a pause, the oldest ones may be what has caused it.
     pub(crate) prefers_newest: bool,
-    /// Whether its transport has an [`AttemptRecovery`](crate::transport::AttemptRecovery).
+    /// Whether the target's transport has an [`AttemptRecovery`](crate::transport::AttemptRecovery). The step then
+    /// claims nothing for it until that recovery is done.
     pub(crate) has_recovery: bool,
 }
 
-/// What a step is to do.
+/// The input of a step.
 #[derive(Debug)]
-pub(crate) struct Step<'a> {
-    /// Who claims.
+pub(crate) struct StepRequest<'a> {
+    /// The name under which the relay holds its leases.
     pub(crate) owner: &'a str,
-
-    /// What came back: each image with its pause, which is counted from the database's time of this step.
-    pub(crate) settle: &'a [Settling],
-    pub(crate) wants: &'a [Want<'a>],
-    /// Only these, and what stands in line before them.
-    pub(crate) only: Option<&'a [i64]>,
-    /// Added to the database's time.
-    pub(crate) offset: i64,
-    /// Each row for itself, since a step failed for what was written: so that one that can never be written does not stop the others.
-    pub(crate) singly: bool,
-    /// What is due or leased for so many milliseconds more was written before the clock was set back.
-    pub(crate) far: i64,
+    /// The results to settle.
+    pub(crate) results: &'a [AttemptResult],
+    /// There is one request for each target that can take more messages now.
+    pub(crate) claim_requests: &'a [ClaimRequest<'a>],
+    /// If this has ids, the step claims only those messages, and the ones ahead of them in their groups.
+    pub(crate) selection: Option<&'a [i64]>,
+    /// Tests add this to the database's time. It is zero otherwise.
+    pub(crate) clock_offset: Duration,
+    /// Whether each row is written in its own savepoint, so that a row that the database refuses stops no other.
+    pub(crate) is_row_by_row: bool,
+    /// No delay and no lease is longer than this. A message that is due later was written before the database's clock
+    /// was set back.
+    pub(crate) horizon: Duration,
 }
 
 /// What a relay remembers of its database between steps.
 #[derive(Debug, Default)]
 pub(crate) struct DatabaseWatch {
     pub(crate) failover: FailoverWatch,
-    /// By target.
+    /// For each bus, the newest restore whose lost messages the outbox has resent. Each publish names it.
     pub(crate) known_restores: BTreeMap<String, KnownRestore>,
     pub(crate) recovery: RecoveryProgress,
     clock: rewind::ClockWatch,
 }
 
 /// How far a relay is with the [`AttemptRecovery`](crate::transport::AttemptRecovery) of its transports.
+///
+/// After a failover, a transport may have to repair its own tables for the messages in doubt. The relay's loop runs
+/// that between steps, and a step only moves from `AwaitsMarking` to `Due`.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) enum RecoveryProgress {
-    /// A step must first put all messages from before the change in doubt.
+    /// Steps must first put all messages from before the change in doubt.
     AwaitsMarking,
+    /// The loop can begin the recovery.
     Due,
     Running {
         /// The ids of the messages that are left, each after the index of its recovery.
         left: VecDeque<(usize, i64)>,
-        /// How many of them the next step takes.
+        /// How many of them the loop recovers before the next step.
         part_size: usize,
     },
     #[default]
     Done,
 }
 
-/// What came of a claim.
+/// The result of an attempt, which the next step writes.
 #[derive(Debug, Clone)]
-pub(crate) struct Settling {
-    /// As it is to be written, but for the times.
-    pub(crate) image: Image,
-    /// Due again after so many milliseconds.
-    pub(crate) pause: i64,
+pub(crate) struct AttemptResult {
+    /// The row's next values. The step replaces `due_at` and `finished_at`, which need the database's time.
+    pub(crate) update: RowUpdate,
+    /// How long after that step the message is due again, or [`WHILE_HELD`].
+    pub(crate) delay: Duration,
+    /// A partner's answer, which the outbox keeps for operators.
     pub(crate) evidence: Option<NewEvidence>,
+    /// What a bus has said about an accepted message, which a resend after a restore needs.
     pub(crate) receipt: Option<StoredReceipt>,
 }
 
-/// A message that is a relay's for the time of its lease.
+/// A message that this relay may send until its lease ends.
 #[derive(Debug, Clone)]
 pub(crate) struct Claim {
     pub(crate) id: i64,
     pub(crate) target: String,
     pub(crate) key: String,
     pub(crate) body: Bytes,
-    /// The stored SHA-256 of the body, unless this claim has just made it.
+    /// The stored SHA-256 of the body. It is `None` if the row had none, and this claim has stored it.
     pub(crate) hash: Option<Vec<u8>>,
     pub(crate) content_type: Option<String>,
+    /// The number of this claim. Its result is written only while the row still has that number.
     pub(crate) fence: i64,
-    /// This one included.
+    /// The number of all attempts, including the one that this claim is for.
     pub(crate) attempts: i64,
-    /// This one included.
+    /// The same number for the current round.
     pub(crate) round_attempts: i64,
-    pub(crate) rounds_since: i64,
+    /// When the message's first round began.
+    pub(crate) rounds_since: Millis,
+    /// How many attempts of the current round were repeated with new credentials.
     pub(crate) round_renewals: i64,
-    /// The answer before this attempt's.
-    pub(crate) last: Last,
-    /// By the database's clock.
-    pub(crate) claimed_at: i64,
-    /// The first attempt that may have left something, this one or an earlier.
-    pub(crate) unsure_since: i64,
-    /// Whether it was an earlier one.
-    pub(crate) unsure_before: bool,
+    /// The answer to the previous attempt.
+    pub(crate) last: LastAnswer,
+    /// The database's time of the claim.
+    pub(crate) claimed_at: Millis,
+    /// When the first attempt began that may have arrived. That is this one, unless `was_in_doubt`.
+    pub(crate) unsure_since: Millis,
+    /// Whether the message was in doubt before this claim.
+    pub(crate) was_in_doubt: bool,
 }
 
-/// A message that was parked instead of being claimed.
+/// A message that the step has parked instead of claiming it.
 #[derive(Debug, Clone)]
-pub(crate) struct Parked {
+pub(crate) struct ParkedMessage {
     pub(crate) id: i64,
     pub(crate) target: String,
     pub(crate) key: String,
     pub(crate) attempts: i64,
-    pub(crate) last: Last,
+    pub(crate) last: LastAnswer,
 }
 
-/// A message that could not be claimed, parked or settled.
+/// A row that the database has refused to claim, park or settle, as an application's own trigger may do.
 #[derive(Debug, Clone)]
-pub(crate) struct Stuck {
-    /// Target and key, where it was not the caller who named it.
+pub(crate) struct UnwritableRow {
+    /// Its target and its key. They are `None` for a result, because the relay knows them.
     pub(crate) name: Option<(String, String)>,
     pub(crate) trouble: Trouble,
 }
 
-/// Where a wanted message stands.
+/// How far a selected message is, after the step's results and before its claims.
 #[derive(Debug, Clone)]
-pub(crate) struct Standing {
+pub(crate) struct MessageProgress {
     pub(crate) id: i64,
     pub(crate) target: String,
     pub(crate) group: Option<String>,
     pub(crate) state: State,
-    /// In so many milliseconds.
-    pub(crate) due_in: i64,
-    pub(crate) leased: bool,
-    /// The one that is first in its line, when that is another.
-    pub(crate) holder: Option<Holder>,
-    /// The message that it corrects, while it waits for that.
-    pub(crate) original: Option<Holder>,
+    /// The time until it is due, or [`WHILE_HELD`].
+    pub(crate) due_in: Duration,
+    /// Whether a claim of any relay has no result yet. Its lease may have ended.
+    pub(crate) is_claimed: bool,
+    /// The first message of its order group, if that is another one.
+    pub(crate) first_of_group: Option<Blocker>,
+    /// The message that it corrects, while it is held for that.
+    pub(crate) original: Option<Blocker>,
 }
 
-/// A message that another one waits for.
+/// A message that another one waits for. Its fields mean the same as in [`MessageProgress`].
 #[derive(Debug, Clone)]
-pub(crate) struct Holder {
+pub(crate) struct Blocker {
     pub(crate) id: i64,
     pub(crate) key: String,
     pub(crate) state: State,
-    /// In so many milliseconds.
-    pub(crate) due_in: i64,
-    pub(crate) leased: bool,
+    pub(crate) due_in: Duration,
+    pub(crate) is_claimed: bool,
 }
 
-/// What a step did.
+/// What a step has done.
 #[derive(Debug, Default)]
-pub(crate) struct Stepped {
-    /// The ids of those that were settled: the others had been taken over.
+pub(crate) struct StepOutcome {
+    /// The ids of the messages whose results are written. Any other result is in `unwritable`, or its claim had been
+    /// ended by another relay, an operator or a receipt.
     pub(crate) settled: HashSet<i64>,
     pub(crate) claims: Vec<Claim>,
-    pub(crate) parked: Vec<Parked>,
-    /// Those that the database did not let be written, by their ids.
-    pub(crate) stuck: BTreeMap<i64, Stuck>,
-    /// More may be claimed at once: not everything has been placed yet.
-    pub(crate) more: bool,
-    /// When the next of the targets with free slots is due, in milliseconds.
-    pub(crate) due_in: Option<i64>,
-    /// Where the wanted ones stand.
-    pub(crate) standings: Vec<Standing>,
-    /// After a failover or a restore: how many messages are now in doubt.
-    pub(crate) doubted: Option<u64>,
-    /// How many messages had times of a clock that was ahead.
+    pub(crate) parked: Vec<ParkedMessage>,
+    /// The rows that the database has refused, by their ids. Only a step that goes row by row has any.
+    pub(crate) unwritable: BTreeMap<i64, UnwritableRow>,
+    /// Whether the step has left work in order to stay short, so that the next one should follow at once.
+    pub(crate) has_more_work: bool,
+    /// The time until the next message is due, among the targets that could have taken more.
+    pub(crate) next_due_in: Option<Duration>,
+    /// How far each selected message is.
+    pub(crate) progress: Vec<MessageProgress>,
+    /// How many messages the step has put in doubt. It is `None` unless the database has failed over or was restored.
+    pub(crate) put_in_doubt: Option<u64>,
+    /// How many messages had times of a clock that was ahead, which the step has corrected.
     pub(crate) rewound: u64,
 }
 
-impl Stepped {
-    /// The next of a target is due in so many milliseconds.
-    pub(crate) fn is_due_in(&mut self, due_in: i64) {
-        self.due_in = Some(self.due_in.map_or(due_in, |known| known.min(due_in)));
+impl StepOutcome {
+    /// Lowers `next_due_in` to this time.
+    pub(crate) fn note_due_in(&mut self, due_in: Duration) {
+        self.next_due_in = Some(self.next_due_in.map_or(due_in, |known| known.min(due_in)));
     }
 }
 
+/// Reads the rows among these that no relay has claimed.
 pub(super) static SETTLED_BEFORE: LazyLock<Sql> = LazyLock::new(|| {
     Sql::new(
         "SELECT id, fence, state FROM sender_log
@@ -226,7 +277,7 @@ pub(super) static SETTLED_BEFORE: LazyLock<Sql> = LazyLock::new(|| {
     )
 });
 
-/// Fails on a server that takes no writes. A former primary has no new messages, so an idle relay
+/// This statement fails on a server that takes no writes. A former primary has no new messages, so an idle relay
 /// would keep its connection for ever.
 static WRITE_NOTHING: LazyLock<Sql> =
     LazyLock::new(|| Sql::new("UPDATE sender_log SET turn = turn WHERE false"));
@@ -236,98 +287,55 @@ struct Id {
     id: i64,
 }
 
+/// The ids as one JSON parameter, which `{rows}` in a statement turns into rows.
 fn ids(of: &[i64]) -> String {
     rows(&of.iter().map(|id| Id { id: *id }).collect::<Vec<_>>())
 }
 
-/// Does the step, whole or not at all. Repeated after a failure it settles what is not settled yet and changes nothing more; what the failed one
-/// may have claimed without anybody knowing is claimed again when its lease has run out.
+/// Takes one step, as the top of this file describes it.
 pub(crate) async fn step(
     mut conn: Conn<'_>,
-    step: &Step<'_>,
+    step: &StepRequest<'_>,
     watches: &mut DatabaseWatch,
-) -> Result<Stepped, OutboxError> {
-    // A step for each row must know which statement has failed.
+) -> Result<StepOutcome, OutboxError> {
+    // On PostgreSQL, a deferred statement travels with the next query, which saves a round trip. A step that goes row by
+    // row defers nothing, because it must know which statement has failed.
     let mut deferred = Vec::new();
-    let conn = &mut conn.reborrow().deferring((!step.singly).then_some(&mut deferred));
+    let conn = &mut conn
+        .reborrow()
+        .deferring((!step.is_row_by_row).then_some(&mut deferred));
     let (now, check) = watches.failover.begin(conn).await?;
-    let now = now + step.offset;
-    let mut done = Stepped::default();
-    let images: Vec<Image> = step
-        .settle
-        .iter()
-        .map(|settling| Image {
-            due_at: now.saturating_add(settling.pause),
-            finished_at: (settling.image.state != State::Pending).then_some(now),
-            ..settling.image.clone()
-        })
-        .collect();
-    done.settled = if step.singly {
-        singly::write(conn, &images, &mut done.stuck).await?
-    } else {
-        write::write(conn, &images).await?.into_iter().collect()
-    };
-    settled_before(conn, &images, &mut done.settled).await?;
-    keep_answers(conn, step, &done.settled, now).await?;
-    let receipts = step
-        .settle
-        .iter()
-        .filter(|it| done.settled.contains(&it.image.id));
-    let receipts = Vec::from_iter(receipts.filter_map(|it| Some((it.image.id, it.receipt.as_ref()?))));
-    resends::keep_receipts(conn, &receipts, now).await?;
+    let now = Millis(now).plus(step.clock_offset);
+    let mut outcome = StepOutcome::default();
+
+    let receipts = settle(conn, step, now, &mut outcome).await?;
+
     let check = watches.failover.mark(conn, check, false).await?;
-    (done.doubted, done.more) = (check.marked, !check.is_complete());
-    // Before the commit, whose answer may be lost.
+    outcome.put_in_doubt = check.marked;
+    outcome.has_more_work = !check.is_complete();
+    // This is noted before the commit, whose answer may be lost.
     if check.is_new_to_process {
         watches.recovery = RecoveryProgress::AwaitsMarking;
     }
-    let is_recovered = watches.recovery == RecoveryProgress::Done;
-    done.rewound = watches.clock.rewind(conn, now).await?;
+    outcome.rewound = watches.clock.rewind(conn, now).await?;
 
-    let lines = match step.only {
-        Some(only) => {
-            for want in step.wants {
-                conn.defer(&held::RELEASE, &[Arg::Text(want.target), Arg::Int(now)])
-                    .await?;
-            }
-            Some(only::standings(conn, only, now, step.far, &mut done).await?)
-        }
-        None => None,
+    let is_recovered = watches.recovery == RecoveryProgress::Done;
+    let may_claim = |it: &&ClaimRequest<'_>| {
+        it.max_messages > 0 && check.is_complete() && (is_recovered || !it.has_recovery)
     };
-    let wants = step
-        .wants
-        .iter()
-        .filter(|want| want.slots > 0 && check.is_complete() && (is_recovered || !want.has_recovery));
-    match lines {
-        Some(lines) => {
-            for want in wants {
-                claim::claim(conn, step, want, now, Some(&lines), &mut done).await?;
-            }
-        }
-        None if !step.wants.is_empty() => {
-            let (waiting, mut due) = (targets::waiting(conn).await?, Vec::new());
-            for want in wants {
-                let Some(of_target) = waiting.get(want.target) else {
-                    continue;
-                };
-                let mut due_in = of_target.due_in(now, want.far);
-                if of_target.has_held && held::release(conn, want.target, now).await? {
-                    due_in = Some(0);
-                }
-                match due_in {
-                    Some(0) => due.push(want),
-                    Some(due_in) => done.is_due_in(due_in),
-                    None => {}
-                }
-            }
-            claim::claim_all(conn, step, &due, now, &mut done).await?;
-        }
-        None => {}
+    let requests = Vec::from_iter(step.claim_requests.iter().filter(may_claim));
+    match step.selection {
+        Some(selected) => claim_selected(conn, step, selected, &requests, now, &mut outcome).await?,
+        None if step.claim_requests.is_empty() => {}
+        None => claim_due(conn, step, &requests, now, &mut outcome).await?,
     }
-    if done.settled.is_empty() && done.claims.is_empty() {
+
+    if outcome.settled.is_empty() && outcome.claims.is_empty() {
         conn.run(&WRITE_NOTHING, &[]).await?;
     }
     conn.commit().await?;
+
+    // The relay remembers only what is committed.
     for (_, StoredReceipt { target, receipt }) in receipts {
         if let Some(workspace) = &receipt.other_workspace {
             watches
@@ -338,54 +346,125 @@ pub(crate) async fn step(
     if watches.recovery == RecoveryProgress::AwaitsMarking && check.is_complete() {
         watches.recovery = RecoveryProgress::Due;
     }
-    watches
-        .failover
-        .committed(check, done.claims.last().map(|claim| (claim.id, claim.fence)));
-    Ok(done)
+    // If a later step finds this claim undone, the database has lost transactions.
+    let last_claim = outcome.claims.last().map(|claim| (claim.id, claim.fence));
+    watches.failover.committed(check, last_claim);
+    Ok(outcome)
 }
 
+/// Writes the results of the finished attempts. Returns the bus's receipts among them, each with its message's id.
+async fn settle<'a>(
+    conn: &mut Conn<'_>,
+    step: &StepRequest<'a>,
+    now: Millis,
+    outcome: &mut StepOutcome,
+) -> Result<Vec<(i64, &'a StoredReceipt)>, OutboxError> {
+    let updates = Vec::from_iter(step.results.iter().map(|result| RowUpdate {
+        due_at: now.plus(result.delay),
+        finished_at: (result.update.state != State::Pending).then_some(now),
+        ..result.update.clone()
+    }));
+    outcome.settled = if step.is_row_by_row {
+        row_by_row::write(conn, &updates, &mut outcome.unwritable).await?
+    } else {
+        write::write(conn, &updates).await?.into_iter().collect()
+    };
+    add_settled_before(conn, &updates, &mut outcome.settled).await?;
+    keep_answers(conn, step, &outcome.settled, now).await?;
+    let settled = step
+        .results
+        .iter()
+        .filter(|it| outcome.settled.contains(&it.update.id));
+    let receipts = Vec::from_iter(settled.filter_map(|it| Some((it.update.id, it.receipt.as_ref()?))));
+    resends::keep_receipts(conn, &receipts, now.0).await?;
+    Ok(receipts)
+}
+
+/// Claims the selected messages that are first in their groups, and the first ones of the others' groups.
+async fn claim_selected(
+    conn: &mut Conn<'_>,
+    step: &StepRequest<'_>,
+    selected: &[i64],
+    requests: &[&ClaimRequest<'_>],
+    now: Millis,
+    outcome: &mut StepOutcome,
+) -> Result<(), OutboxError> {
+    for request in step.claim_requests {
+        conn.defer(&held::RELEASE, &[Arg::Text(request.target), Arg::Int(now.0)])
+            .await?;
+    }
+    let candidates = selection::find_candidates(conn, selected, now, step.horizon, outcome).await?;
+    for request in requests {
+        claim::claim(conn, step, request, now, Some(&candidates), outcome).await?;
+    }
+    Ok(())
+}
+
+/// Claims for the targets that have something due, and notes when the others will have.
+async fn claim_due(
+    conn: &mut Conn<'_>,
+    step: &StepRequest<'_>,
+    requests: &[&ClaimRequest<'_>],
+    now: Millis,
+    outcome: &mut StepOutcome,
+) -> Result<(), OutboxError> {
+    let backlogs = targets::backlogs(conn).await?;
+    let mut due = Vec::new();
+    for &request in requests {
+        let Some(backlog) = backlogs.get(request.target) else {
+            continue;
+        };
+        let mut due_in = backlog.due_in(now, request.horizon);
+        if backlog.has_held && held::release(conn, request.target, now).await? {
+            due_in = Some(Duration::ZERO);
+        }
+        match due_in {
+            Some(Duration::ZERO) => due.push(request),
+            Some(due_in) => outcome.note_due_in(due_in),
+            None => {}
+        }
+    }
+    claim::claim_all(conn, step, &due, now, outcome).await
+}
+
+/// Stores the partners' answers of the settled attempts.
 async fn keep_answers(
     conn: &mut Conn<'_>,
-    step: &Step<'_>,
+    step: &StepRequest<'_>,
     settled: &HashSet<i64>,
-    now: i64,
+    now: Millis,
 ) -> Result<(), sqlx::Error> {
-    let answers = step
-        .settle
-        .iter()
-        .filter_map(|settling| settling.evidence.as_ref());
+    let answers = step.results.iter().filter_map(|result| result.evidence.as_ref());
     let answers: Vec<_> = answers.filter(|answer| settled.contains(&answer.id)).collect();
     if answers.is_empty() {
         return Ok(());
     }
-    if !step.singly {
-        return evidence::insert(conn, &answers, now).await;
+    if !step.is_row_by_row {
+        return evidence::insert(conn, &answers, now.0).await;
     }
     // An answer that cannot be stored must not keep its message from being settled.
     lock::part(conn).await?;
-    let inserted = evidence::insert(conn, &answers, now).await;
+    let inserted = evidence::insert(conn, &answers, now.0).await;
     lock::end_part(conn, inserted.is_ok()).await
 }
 
-/// A step whose commit got through, but not its answer, is repeated: what it has settled counts as settled, not as taken over.
-async fn settled_before(
+/// Adds the results that an earlier try of this step has written, although its commit got no answer. Otherwise the
+/// relay would report their messages as taken over.
+async fn add_settled_before(
     conn: &mut Conn<'_>,
-    images: &[Image],
+    updates: &[RowUpdate],
     settled: &mut HashSet<i64>,
 ) -> Result<(), OutboxError> {
-    let missing: Vec<&Image> = images
-        .iter()
-        .filter(|image| !settled.contains(&image.id))
-        .collect();
+    let missing = Vec::from_iter(updates.iter().filter(|update| !settled.contains(&update.id)));
     if missing.is_empty() {
         return Ok(());
     }
-    let ids = ids(&missing.iter().map(|image| image.id).collect::<Vec<_>>());
+    let ids = ids(&missing.iter().map(|update| update.id).collect::<Vec<_>>());
     for row in conn.rows(&SETTLED_BEFORE, &[Arg::Text(&ids)]).await? {
         let (id, fence, state) = (row.int(0)?, row.int(1)?, parse_state(&row.text(2)?)?);
         if missing
             .iter()
-            .any(|image| (image.id, image.fence, image.state) == (id, fence, state))
+            .any(|update| (update.id, update.fence, update.state) == (id, fence, state))
         {
             settled.insert(id);
         }

@@ -1,29 +1,38 @@
-//! Undoes what was written while the database's clock was ahead.
+//! Corrects the rows that were written while the database's clock was ahead.
+//!
+//! Once the clock is right again, their messages would wait too long, or stay parked although their time is not over.
+//! This finds them by an event that lies in the future. `next_due` catches the rest, whose `due_at` alone is wrong.
 
 use std::sync::LazyLock;
+use std::time::Duration;
+
+use storybus_protocol::time::Millis;
 
 use super::super::byte_limit::{SIZE, has_reached_limit, within_byte_limit};
 use super::super::conn::{Arg, Conn, Sql};
 use super::super::entry::MAY_REPEAT;
 
-/// An event that lies further ahead than this, in milliseconds, had a wrong time.
-const TOLERANCE: i64 = 60_000;
-const LOOK_EVERY: i64 = 10_000;
+/// An event that lies further ahead than this had a wrong time.
+const TOLERANCE: Duration = Duration::from_secs(60);
+/// How often a relay looks for such rows.
+const LOOK_EVERY: Duration = Duration::from_secs(10);
+/// How many rows one step corrects.
 const AT_ONCE: i64 = 5_000;
 
-/// A pending message that was attempted, enqueued or resent after `$1`. The largest `due_at` is no
+/// This condition holds for a pending message that was attempted, enqueued or resent after `$1`. The largest `due_at` is no
 /// time, but [`UNTIL_RELEASED`](super::UNTIL_RELEASED).
 const PENDING: &str = "state = 'pending' AND due_at > $1 AND due_at < 9223372036854775807
     AND (last_attempt_at > $1 OR rounds_since IS NULL)";
 
-/// A message that was parked after `$1` because its time seemed to be over. The relay judges it
+/// This condition holds for a message that was parked after `$1` because its time seemed to be over. The relay judges it
 /// again. The partner's memory needs a wider margin: it may be the present time that is wrong.
 const PARKED: &str = "state = 'parked' AND finished_at > $1 AND enqueued_at <= $1 AND CASE
     WHEN last_rule = $2 THEN finished_at > $1 + 86400000 AND last_attempt_at <= $1
     ELSE last_outcome IN ('network_error', 'token_error')
         OR (last_status IN (408, 429, 502, 503, 504) AND last_rule NOT LIKE 'as_.%') END";
 
-/// Reads no backlog: only what is due later, the newest message, and what is parked.
+/// Finds out whether any row needs a correction. It reads only the messages that are due later, the newest message and
+/// the parked ones, so a backlog costs nothing.
 static FIND: LazyLock<Sql> = LazyLock::new(|| {
     Sql::new(&format!(
         "SELECT 1 WHERE EXISTS (SELECT 1 FROM sender_log {{by sender_log_due}} WHERE turn = 'first' AND {PENDING})
@@ -32,7 +41,8 @@ static FIND: LazyLock<Sql> = LazyLock::new(|| {
     ))
 });
 
-/// A lease and the wait for a receipt keep their length. Everything else is due at once.
+/// Corrects the rows at the time `$3`. A lease and the wait for a receipt keep their length, and every other message is
+/// due at once.
 static REWIND: LazyLock<Sql> = LazyLock::new(|| {
     let ids = within_byte_limit(&format!(
         "SELECT id FROM sender_log WHERE {PENDING} UNION ALL SELECT id FROM sender_log WHERE {PARKED} LIMIT {AT_ONCE}"
@@ -50,25 +60,29 @@ static REWIND: LazyLock<Sql> = LazyLock::new(|| {
     ))
 });
 
-/// When a relay has looked last.
+/// Remembers when a relay last looked for wrong times, and whether it left some.
 #[derive(Debug, Default)]
 pub(crate) struct ClockWatch {
-    looked_at: Option<i64>,
+    looked_at: Option<Millis>,
     has_more: bool,
 }
 
 impl ClockWatch {
     /// Returns how many messages it has corrected.
-    pub(super) async fn rewind(&mut self, conn: &mut Conn<'_>, now: i64) -> Result<u64, sqlx::Error> {
+    pub(super) async fn rewind(&mut self, conn: &mut Conn<'_>, now: Millis) -> Result<u64, sqlx::Error> {
         if !self.has_more
             && self
                 .looked_at
-                .is_some_and(|at| (at..at + LOOK_EVERY).contains(&now))
+                .is_some_and(|at| (at..at.plus(LOOK_EVERY)).contains(&now))
         {
             return Ok(0);
         }
         self.looked_at = Some(now);
-        let args = [Arg::Int(now + TOLERANCE), Arg::Text(MAY_REPEAT), Arg::Int(now)];
+        let args = [
+            Arg::Int(now.plus(TOLERANCE).0),
+            Arg::Text(MAY_REPEAT),
+            Arg::Int(now.0),
+        ];
         if !std::mem::take(&mut self.has_more) && conn.row(&FIND, &args[..2]).await?.is_none() {
             return Ok(0);
         }

@@ -1,15 +1,19 @@
-//! Which targets have something to do: a relay may have a thousand, of which few have messages.
+//! Finds the targets that have work, with one query. A relay may have a thousand targets, of which few have messages.
 
 use std::collections::HashMap;
 use std::sync::LazyLock;
+use std::time::Duration;
+
+use storybus_protocol::time::Millis;
 
 use super::super::OutboxError;
 use super::super::conn::{Conn, Sql};
 use super::UNTIL_RELEASED;
 
-/// A recursive query for the targets of the rows that are so, each found by one search in the index behind the one before. `name` is the query's own.
-pub(in crate::outbox) fn target_names(name: &str, index: &str, so: &str) -> String {
-    let rows = format!("sender_log AS s {{by {index}}} WHERE {so}");
+/// The body of a recursive query called `name`, which lists the targets of the rows for which `condition` holds. It
+/// jumps from one target to the next in `index`, where `DISTINCT` would read every row.
+pub(in crate::outbox) fn target_names(name: &str, index: &str, condition: &str) -> String {
+    let rows = format!("sender_log AS s {{by {index}}} WHERE {condition}");
     format!(
         "SELECT (SELECT s.target FROM {rows} ORDER BY s.target LIMIT 1)
          UNION ALL
@@ -18,6 +22,8 @@ pub(in crate::outbox) fn target_names(name: &str, index: &str, so: &str) -> Stri
     )
 }
 
+/// Reads a row without times for each target that has new messages. For each target with placed ones, it reads the
+/// earliest `due_at`, the latest one of a message that is not held, and the latest of all.
 pub(in crate::outbox) static TARGETS: LazyLock<Sql> = LazyLock::new(|| {
     Sql::new(&format!(
         "WITH RECURSIVE new_ones(target) AS ({}), firsts(target) AS ({})
@@ -34,40 +40,42 @@ pub(in crate::outbox) static TARGETS: LazyLock<Sql> = LazyLock::new(|| {
     ))
 });
 
-/// What waits for a target.
+/// A summary of one target's pending messages.
 #[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Waiting {
-    /// Something has not been placed yet.
-    new: bool,
-    /// When the first and the last of what is placed are due.
-    due: Option<(i64, i64)>,
-    /// Some message waits for its original.
+pub(super) struct TargetBacklog {
+    /// Whether some message has not been placed yet.
+    has_new: bool,
+    /// When the first and the last of the placed messages are due.
+    due: Option<(Millis, Millis)>,
+    /// Whether some message waits for its original.
     pub(super) has_held: bool,
 }
 
-impl Waiting {
-    /// Whether there is something to do now; else in how many milliseconds there will be. What is due in more than `far` is to be brought nearer.
-    pub(super) fn due_in(&self, now: i64, far: i64) -> Option<i64> {
+impl TargetBacklog {
+    /// The time until a step has work for this target. Placing a new message is work, and so is moving one that is due
+    /// beyond the `horizon`.
+    pub(super) fn due_in(&self, now: Millis, horizon: Duration) -> Option<Duration> {
         match self.due {
-            _ if self.new => Some(0),
-            Some((_, last)) if last > now.saturating_add(far) => Some(0),
-            Some((first, _)) => Some(first.saturating_sub(now).max(0)),
+            _ if self.has_new => Some(Duration::ZERO),
+            Some((_, last)) if last > now.plus(horizon) => Some(Duration::ZERO),
+            Some((first, _)) => Some(now.until(first)),
             None => None,
         }
     }
 }
 
-/// What waits, for each target for which something does.
-pub(super) async fn waiting(conn: &mut Conn<'_>) -> Result<HashMap<String, Waiting>, OutboxError> {
-    let mut targets: HashMap<String, Waiting> = HashMap::new();
+/// Reads the backlog of each target that has one.
+pub(super) async fn backlogs(conn: &mut Conn<'_>) -> Result<HashMap<String, TargetBacklog>, OutboxError> {
+    let mut targets: HashMap<String, TargetBacklog> = HashMap::new();
     for row in conn.rows(&TARGETS, &[]).await? {
-        let waiting = targets.entry(row.text(0)?).or_default();
+        let backlog = targets.entry(row.text(0)?).or_default();
         match (row.int_or_null(1)?, row.int_or_null(2)?) {
-            (Some(first), Some(last)) => waiting.due = Some((first, last)),
+            (Some(first), Some(last)) => backlog.due = Some((Millis(first), Millis(last))),
+            // All its placed messages are held.
             (Some(_), None) => {}
-            (None, _) => waiting.new = true,
+            (None, _) => backlog.has_new = true,
         }
-        waiting.has_held |= row.int_or_null(3)? == Some(UNTIL_RELEASED);
+        backlog.has_held |= row.int_or_null(3)? == Some(UNTIL_RELEASED);
     }
     Ok(targets)
 }

@@ -1,34 +1,35 @@
-//! A step's connection to the database, and what follows when the database fails.
+//! Connects to the database for a step, and decides what follows when a step fails.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use super::Run;
 use super::recovery::RecoveryFailure;
-use crate::outbox::step::{self, DatabaseWatch, Step, Stepped};
-use crate::outbox::{OutboxError, Own, Trouble, require_complete, resends};
+use crate::outbox::step::{self, DatabaseWatch, StepOutcome, StepRequest};
+use crate::outbox::{OutboxError, OwnedConnection, Trouble, require_complete, resends};
 use crate::relay::Relay;
-use crate::relay::attempt::Made;
-use crate::relay::goal::Goal;
+use crate::relay::attempt::FinishedAttempt;
+use crate::relay::scope::Scope;
 
 /// How long a step may take before its connection is given up.
-const STEP: Duration = Duration::from_secs(60);
-/// The pause after a step that failed; doubled each time, up to [`LONGEST_PAUSE`].
-const PAUSE: Duration = Duration::from_millis(100);
+const STEP_LIMIT: Duration = Duration::from_secs(60);
+/// The pause after a failed step. It doubles with each further failure, up to [`LONGEST_PAUSE`].
+const FIRST_PAUSE: Duration = Duration::from_millis(100);
 pub(super) const LONGEST_PAUSE: Duration = Duration::from_secs(5);
-/// How long a failing database is waited for when there is an end to wait for.
+/// How long a run that has to end, such as that of `storybus send`, waits for a failing database.
 const PATIENCE: Duration = Duration::from_secs(30);
 
 impl Relay {
+    /// Takes a step within its time limit. It connects if it has to, and keeps the connection only after a success.
     pub(super) async fn step(
         &self,
-        session: &mut Option<Own>,
-        step: &Step<'_>,
+        connection: &mut Option<OwnedConnection>,
+        step: &StepRequest<'_>,
         watches: &mut DatabaseWatch,
         recovery_failure: &mut Option<RecoveryFailure>,
-    ) -> Result<Stepped, OutboxError> {
+    ) -> Result<StepOutcome, OutboxError> {
         let work = async {
-            let mut own = match session.take() {
+            let mut own = match connection.take() {
                 Some(own) => own,
                 None => {
                     let mut own = self.outbox.connect().await?;
@@ -43,31 +44,31 @@ impl Relay {
             };
             self.continue_recovery(&mut watches.recovery, recovery_failure)
                 .await;
-            let mut stepped = step::step(own.conn(), step, watches).await?;
-            self.schedule_recovery(&watches.recovery, recovery_failure.as_ref(), &mut stepped);
-            if let Some(messages) = stepped.doubted {
+            let mut outcome = step::step(own.conn(), step, watches).await?;
+            self.schedule_recovery(&watches.recovery, recovery_failure.as_ref(), &mut outcome);
+            if let Some(messages) = outcome.put_in_doubt {
                 self.observer.database_changed(messages);
             }
-            if stepped.rewound > 0 {
-                self.observer.clock_set_back(stepped.rewound);
+            if outcome.rewound > 0 {
+                self.observer.clock_set_back(outcome.rewound);
             }
-            *session = Some(own);
-            Ok(stepped)
+            *connection = Some(own);
+            Ok(outcome)
         };
         tokio::select! {
             biased;
-            stepped = work => stepped,
-            () = self.clock.sleep(STEP) => Err(OutboxError::Unreachable(Trouble::new("the database did not answer within a minute"))),
+            outcome = work => outcome,
+            () = self.clock.sleep(STEP_LIMIT) => Err(OutboxError::Unreachable(Trouble::new("the database did not answer within a minute"))),
         }
     }
 }
 
 impl Run<'_> {
-    /// How long to wait after a step that failed, or the error that ends the work.
+    /// Keeps the finished attempts for the next step. Returns the pause before it, or the error that ends the run.
     pub(super) fn after_failure(
         &mut self,
         error: OutboxError,
-        settling: Vec<Made>,
+        finished: Vec<FinishedAttempt>,
     ) -> Result<Duration, OutboxError> {
         let idle = self.running.is_empty();
         let is_hopeless = match error {
@@ -79,17 +80,17 @@ impl Run<'_> {
         if idle && is_hopeless {
             return Err(error);
         }
-        let work = &mut self.work;
+        let state = &mut self.state;
         if let OutboxError::Database(trouble) = &error {
-            work.singly = work.singly || trouble.is_of_a_row();
+            state.is_row_by_row = state.is_row_by_row || trouble.is_of_a_row();
         }
         self.relay.observer.troubled(&error);
-        work.back.splice(0..0, settling);
+        state.finished.splice(0..0, finished);
         let now = self.relay.clock.elapsed();
-        let since = *work.failing_since.get_or_insert(now);
-        let pause = (PAUSE * 2_u32.saturating_pow(work.failures.min(10))).min(LONGEST_PAUSE);
-        work.failures += 1;
-        // One pause early, so that the attempts have ended by the last try.
+        let since = *state.failing_since.get_or_insert(now);
+        let pause = (FIRST_PAUSE * 2_u32.saturating_pow(state.failed_steps.min(10))).min(LONGEST_PAUSE);
+        state.failed_steps += 1;
+        // The attempts learn it one pause early, so that they have ended by the last try.
         if self.is_end_awaited() && now + LONGEST_PAUSE >= since + PATIENCE {
             self.has_given_up_database.store(true, Ordering::Relaxed);
         }
@@ -99,12 +100,12 @@ impl Run<'_> {
         Ok(pause)
     }
 
-    /// Whether a failure that began at this time must end the run, because somebody waits for its end.
+    /// Whether a failure that began at this time must end the run, because a caller waits for its end.
     pub(super) fn is_out_of_patience(&self, since: Duration) -> bool {
         self.is_end_awaited() && self.running.is_empty() && self.relay.clock.elapsed() >= since + PATIENCE
     }
 
     fn is_end_awaited(&self) -> bool {
-        self.stopping || self.relay.ends_when_empty || matches!(self.goal, Goal::These(_))
+        self.stopping || self.relay.ends_when_empty || matches!(self.scope, Scope::Selection(_))
     }
 }

@@ -1,17 +1,32 @@
-//! The relay's loop: steps and attempts side by side, in one task.
+//! The relay's loop, which runs steps and attempts side by side in one task.
 //!
-//! While a step runs, and in a short pause after it, attempts end; the next step settles them together. So the more there is to do, the more a transaction
-//! carries.
+//! Each turn of the loop takes a step (`outbox/step`), which settles the finished attempts and claims messages. The loop
+//! begins an attempt for each claim, and waits until attempts have ended, a message is due, or one is enqueued.
+//!
+//! Attempts go on during a step, and the next step settles all that have ended meanwhile. So a busier relay puts more
+//! work into each transaction.
+//!
+//! | file | has |
+//! |---|---|
+//! | `state` | what the loop keeps between steps, and how a finished request changes it |
+//! | `claim_requests` | how much the next step may claim for each target |
+//! | `database` | a step's connection, and the pauses after a failed step |
+//! | `outcome` | what the loop and the observer learn from a step |
+//! | `wait` | the wait between two steps |
+//! | `probes`, `restores` | the requests that ask whether a target is back, and whether a bus was restored |
+//! | `recovery` | the transports' repairs after a failover |
+//!
+//! A `Duration` that stands for a moment, such as `began`, is the time that has elapsed on the process's steady clock.
 
+mod claim_requests;
 mod database;
-mod learn;
+mod outcome;
 mod probes;
 mod recovery;
 mod restore_watch;
 mod restores;
 mod state;
 mod wait;
-mod wants;
 
 use std::future::Future;
 use std::pin::{Pin, pin};
@@ -25,53 +40,54 @@ use futures::stream::{FuturesUnordered, StreamExt as _};
 use self::database::LONGEST_PAUSE;
 use self::recovery::RecoveryFailure;
 use self::restore_watch::RestoreWatch;
-use self::state::{FinishedRequest, Work};
+use self::state::{FinishedRequest, LoopState};
 use self::wait::{gather_after, rest_after};
 use super::Relay;
-use super::attempt::{Made, millis};
+use super::attempt::FinishedAttempt;
 use super::drain::DrainProgress;
-use super::goal::Goal;
 use super::observer::StepTaken;
 use super::policy::{Policy, Rounds};
+use super::scope::Scope;
 use super::traffic::Traffic;
-use crate::outbox::step::{DatabaseWatch, RecoveryProgress, Step, Stepped};
+use crate::outbox::step::{DatabaseWatch, RecoveryProgress, StepOutcome, StepRequest};
 use crate::outbox::{FAR, OutboxError};
 
-/// A relay at work.
+/// One run of a relay, from its start until it stops or its selection is sent.
 struct Run<'a> {
     relay: &'a Relay,
-    goal: &'a mut Goal,
-    /// The policy for messages ahead of the given ones, which this relay must not park.
-    foreign: &'a Policy,
+    scope: &'a mut Scope,
+    /// The policy for messages that are only ahead of the selected ones. They keep a running relay's rounds.
+    policy_of_others: &'a Policy,
     stop: Pin<&'a mut (dyn FusedFuture<Output = ()> + Send + 'a)>,
+    /// Whether the run claims nothing more, and ends when its attempts are settled.
     stopping: bool,
-    /// Tells the attempts under way that the run is about to end over a database that fails.
+    /// This tells the running attempts that the run is about to end, because the database keeps failing.
     has_given_up_database: &'a AtomicBool,
-    /// Attempts and probes under way.
+    /// The attempts, probes and restore checks that have not ended.
     running: FuturesUnordered<BoxFuture<'a, FinishedRequest>>,
-    work: Work,
+    state: LoopState,
     watches: DatabaseWatch,
     recovery_failure: Option<RecoveryFailure>,
     drain: DrainProgress,
 }
 
-/// What follows a step.
-struct Next {
-    /// How long there is nothing to do, unless an attempt ends or a message is enqueued.
+/// When the loop takes its next step.
+struct NextStep {
+    /// The longest wait. An attempt that ends, or a message that is enqueued, cuts it short.
     wait: Duration,
-    /// How long the first attempt that ends waits for others.
+    /// How long the first attempt that ends waits for others, so that one step settles them all.
     gather: Duration,
-    /// Until when the database is left to others.
+    /// No step begins before this moment, so that the application can write to SQLite too.
     rest_until: Duration,
 }
 
 impl Relay {
     pub(super) async fn work(
         &self,
-        goal: &mut Goal,
+        scope: &mut Scope,
         stop: impl Future<Output = ()> + Send,
     ) -> Result<(), OutboxError> {
-        let foreign = Policy {
+        let policy_of_others = Policy {
             rounds: match self.policy.rounds {
                 Rounds::One => Rounds::DAY,
                 rounds @ Rounds::For { .. } => rounds,
@@ -89,8 +105,8 @@ impl Relay {
         let has_given_up_database = AtomicBool::new(false);
         let mut run = Run {
             relay: self,
-            goal,
-            foreign: &foreign,
+            scope,
+            policy_of_others: &policy_of_others,
             stop: pin!(stop.fuse()),
             stopping: false,
             has_given_up_database: &has_given_up_database,
@@ -98,13 +114,13 @@ impl Relay {
             recovery_failure: None,
             drain: DrainProgress::default(),
             running: FuturesUnordered::new(),
-            work: Work {
+            state: LoopState {
                 traffic: traffic.collect(),
-                ..Work::default()
+                ..LoopState::default()
             },
         };
         // The process that noticed a failover may have ended before the recovery did.
-        if matches!(run.goal, Goal::Everything) {
+        if matches!(run.scope, Scope::Everything) {
             run.watches.recovery = RecoveryProgress::AwaitsMarking;
         }
         run.resume_probes().await;
@@ -114,145 +130,148 @@ impl Relay {
             run.wait(next.wait, next.gather).await;
             run.rest(next.rest_until).await;
         }
-        if let Some(session) = run.work.session {
-            session.close().await;
+        if let Some(connection) = run.state.connection {
+            connection.close().await;
         }
         Ok(())
     }
 }
 
 impl Run<'_> {
-    /// Whether nothing more is to be claimed.
+    /// Whether the run claims no more messages.
     fn is_over(&self) -> bool {
-        self.stopping || self.goal.is_over()
+        self.stopping || self.scope.is_over()
     }
 
     fn is_done(&mut self) -> bool {
-        // Also when the loop never had to wait since.
+        // A loop that is always busy never waits, and would otherwise miss the request to stop.
         self.stopping = self.stopping || self.stop.as_mut().now_or_never().is_some();
-        self.is_over() && self.running.is_empty() && self.work.back.is_empty()
+        self.is_over() && self.running.is_empty() && self.state.finished.is_empty()
     }
 
-    /// Settles the attempts that have ended, and claims and begins others.
-    async fn step(&mut self) -> Result<Next, OutboxError> {
+    /// Takes one step, while the running attempts go on.
+    async fn step(&mut self) -> Result<NextStep, OutboxError> {
         let relay = self.relay;
         let over = self.is_over();
-        // In this order: a claim must not look older than the time that the database was asked about.
-        let offset = relay.outbox.offset();
+        // A test may move both clocks in between. In this order, a new claim does not look as if its lease had run.
+        let clock_offset = relay.outbox.clock_offset();
         let began = relay.clock.elapsed();
-        let settling = std::mem::take(&mut self.work.back);
-        for probe in self.work.probed.drain(..) {
-            if let Some(traffic) = self.work.traffic.get_mut(&probe.target) {
+        let finished = std::mem::take(&mut self.state.finished);
+        for probe in self.state.finished_probes.drain(..) {
+            if let Some(traffic) = self.state.traffic.get_mut(&probe.target) {
                 traffic
                     .state()
                     .probed(probe.failure.as_ref(), began, relay.wall_time());
             }
         }
         self.apply_restore_checks(began);
-        let asked = if over {
+        let selected = if over {
             Some(Vec::new())
         } else {
-            self.goal.window()
+            self.scope.window()
         };
-        let mut session = self.work.session.take();
-        let stepped = {
-            let wants = relay.wants(&self.work, &settling, began, over);
-            let settle: Vec<_> = settling.iter().map(|made| made.settling.clone()).collect();
-            let step = Step {
-                owner: &relay.owner,
-                settle: &settle,
-                wants: &wants,
-                only: asked.as_deref(),
-                offset,
-                singly: self.work.singly,
-                far: relay
-                    .transports
-                    .values()
-                    .map(|it| millis(relay.far(&**it)))
-                    .fold(millis(FAR), i64::max),
+        let mut connection = self.state.connection.take();
+        let outcome = {
+            let claim_requests = match over {
+                true => Vec::new(),
+                false => relay.claim_requests(&self.state, &finished, began),
             };
-            let mut step =
-                pin!(relay.step(&mut session, &step, &mut self.watches, &mut self.recovery_failure));
+            let results: Vec<_> = finished.iter().map(|attempt| attempt.result.clone()).collect();
+            let horizons = relay.transports.values().map(|it| relay.horizon(&**it));
+            let step = StepRequest {
+                owner: &relay.owner,
+                results: &results,
+                claim_requests: &claim_requests,
+                selection: selected.as_deref(),
+                clock_offset,
+                is_row_by_row: self.state.is_row_by_row,
+                horizon: horizons.fold(FAR, Duration::max),
+            };
+            let mut step = pin!(relay.step(
+                &mut connection,
+                &step,
+                &mut self.watches,
+                &mut self.recovery_failure
+            ));
             loop {
                 tokio::select! {
                     biased;
                     () = &mut self.stop, if !self.stopping => self.stopping = true,
-                    stepped = &mut step => break stepped,
-                    Some(made) = self.running.next(), if !self.running.is_empty() => self.work.came_back(relay, self.goal, made),
+                    outcome = &mut step => break outcome,
+                    Some(attempt) = self.running.next(), if !self.running.is_empty() => self.state.note_finished(relay, self.scope, attempt),
                 }
             }
         };
-        match stepped {
-            Ok(stepped) => {
-                self.work.session = session;
-                let next = self.after_step(stepped, began, asked.as_deref(), &settling);
+        match outcome {
+            Ok(outcome) => {
+                self.state.connection = connection;
+                let next = self.after_step(outcome, began, selected.as_deref(), &finished);
                 if !self.is_over() {
                     self.check_recovery()?;
                     self.begin_probes();
                 }
                 Ok(next)
             }
-            Err(error) => Ok(Next {
-                wait: self.after_failure(error, settling)?,
+            Err(error) => Ok(NextStep {
+                wait: self.after_failure(error, finished)?,
                 gather: gather_after(Duration::ZERO, false),
                 rest_until: began,
             }),
         }
     }
 
-    /// Begins the attempts that a step has claimed.
+    /// Applies a step's outcome, begins an attempt for each of its claims, and says when the next step follows.
     fn after_step(
         &mut self,
-        stepped: Stepped,
+        outcome: StepOutcome,
         began: Duration,
-        asked: Option<&[i64]>,
-        settling: &[Made],
-    ) -> Next {
-        let (relay, work) = (self.relay, &mut self.work);
-        work.failures = 0;
-        work.failing_since = None;
+        selected: Option<&[i64]>,
+        finished: &[FinishedAttempt],
+    ) -> NextStep {
+        let (relay, state) = (self.relay, &mut self.state);
+        state.failed_steps = 0;
+        state.failing_since = None;
         self.has_given_up_database.store(false, Ordering::Relaxed);
-        work.singly = !stepped.stuck.is_empty();
+        state.is_row_by_row = !outcome.unwritable.is_empty();
         let now = relay.clock.elapsed();
         let took = now.saturating_sub(began);
-        let due_in = stepped
-            .due_in
-            .map(|due_in| Duration::from_millis(due_in.max(0).unsigned_abs()));
-        let wait = match (stepped.more, work.singly) {
-            // What is stuck is due, and stays so.
+        let due_in = outcome.next_due_in;
+        let wait = match (outcome.has_more_work, state.is_row_by_row) {
+            // An unwritable row stays due, so without a pause the loop would spin.
             (_, true) => LONGEST_PAUSE,
             (true, false) => Duration::ZERO,
-            (false, false) => [due_in, work.pause_ends_in(now)]
+            (false, false) => [due_in, state.pause_ends_in(now)]
                 .into_iter()
                 .flatten()
                 .fold(relay.poll, Duration::min),
         };
-        let has_more = stepped.more && !work.singly;
-        let claims = relay.learn(work, self.goal, asked, settling, stepped);
-        // No attempt will wake it for the given messages that it has not looked at yet.
-        let has_unseen = claims.is_empty() && work.busy.is_empty() && self.goal.has_others_than(asked);
+        let has_more = outcome.has_more_work && !state.is_row_by_row;
+        let claims = relay.apply_outcome(state, self.scope, selected, finished, outcome);
+        // A step sees only a part of a large selection, and no attempt would wake the loop for the next part.
+        let has_unseen =
+            claims.is_empty() && state.claimed.is_empty() && self.scope.has_others_than(selected);
         let wait = if has_unseen { Duration::ZERO } else { wait };
         let wait = self
             .begin_restore_checks(now)
             .map_or(wait, |next_in| wait.min(next_in));
-        let work = &self.work;
+        let state = &self.state;
         if relay.ends_when_empty {
-            let is_probing = work
+            let is_probing = state
                 .traffic
                 .values()
                 .any(|it| it.state().pause.is_probe_under_way())
-                || work.restores.values().any(RestoreWatch::is_running);
-            let at_once = (has_more || is_probing || !work.busy.is_empty()).then_some(Duration::ZERO);
+                || state.restores.values().any(RestoreWatch::is_running);
+            let at_once = (has_more || is_probing || !state.claimed.is_empty()).then_some(Duration::ZERO);
             let work_in = [
                 at_once,
-                due_in.filter(|_| !work.singly),
-                work.pause_ends_in(began),
+                due_in.filter(|_| !state.is_row_by_row),
+                state.pause_ends_in(began),
             ];
             self.stopping |= self
                 .drain
-                .is_over(settling, work_in.into_iter().flatten().min(), now);
+                .is_over(finished, work_in.into_iter().flatten().min(), now);
         }
-        for (target, traffic) in &work.traffic {
+        for (target, traffic) in &state.traffic {
             let change = traffic.state().time_passed(now);
             change.inspect(|change| relay.observer.target_changed(target, change));
         }
@@ -260,19 +279,19 @@ impl Run<'_> {
             Some(failure) => relay.observer.troubled(&failure.error()),
             None => relay.observer.stepped(&StepTaken {
                 took,
-                under_way: work.busy.len(),
+                under_way: state.claimed.len(),
             }),
         }
         for claim in claims {
             let Some(transport) = relay.transports.get(&claim.target) else {
                 continue;
             };
-            let policy = if self.goal.wants(claim.id) {
+            let policy = if self.scope.includes(claim.id) {
                 &relay.policy
             } else {
-                self.foreign
+                self.policy_of_others
             };
-            self.work.slow += usize::from(transport.schedule().is_some());
+            self.state.slow_requests += usize::from(transport.schedule().is_some());
             let known_restore = self.known_restore(&claim.target);
             let attempt = relay.attempt(
                 claim,
@@ -284,11 +303,11 @@ impl Run<'_> {
             );
             self.running.push(
                 attempt
-                    .map(|made| FinishedRequest::Attempt(Box::new(made)))
+                    .map(|attempt| FinishedRequest::Attempt(Box::new(attempt)))
                     .boxed(),
             );
         }
-        Next {
+        NextStep {
             wait,
             gather: gather_after(took, relay.outbox.file().is_some()),
             rest_until: now + rest_after(took, relay.outbox.file().is_some()),

@@ -5,10 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::Run;
-use crate::outbox::step::{RecoveryProgress, Stepped};
+use crate::outbox::step::{RecoveryProgress, StepOutcome};
 use crate::outbox::{OutboxError, Trouble};
 use crate::relay::Relay;
-use crate::relay::attempt::millis;
 use crate::transport::AttemptRecovery;
 
 /// How long a part should take. It counts against the leases of its step, and each message takes several
@@ -36,7 +35,7 @@ impl Run<'_> {
     /// Ends a run that has nothing to do but to wait for a recovery that keeps failing.
     pub(super) fn check_recovery(&self) -> Result<(), OutboxError> {
         match &self.recovery_failure {
-            Some(failure) if self.work.back.is_empty() && self.is_out_of_patience(failure.since) => {
+            Some(failure) if self.state.finished.is_empty() && self.is_out_of_patience(failure.since) => {
                 Err(failure.error())
             }
             _ => Ok(()),
@@ -45,6 +44,7 @@ impl Run<'_> {
 }
 
 impl Relay {
+    /// Recovers the next part, unless the pause after a failure is still running.
     pub(super) async fn continue_recovery(
         &self,
         progress: &mut RecoveryProgress,
@@ -72,15 +72,21 @@ impl Relay {
         &self,
         progress: &RecoveryProgress,
         failure: Option<&RecoveryFailure>,
-        stepped: &mut Stepped,
+        outcome: &mut StepOutcome,
     ) {
         match failure {
-            Some(it) => stepped.is_due_in(millis(it.retry_at.saturating_sub(self.clock.elapsed())).max(1)),
-            None => stepped.more |= *progress != RecoveryProgress::Done && !self.recoveries().is_empty(),
+            Some(it) => outcome.note_due_in(
+                it.retry_at
+                    .saturating_sub(self.clock.elapsed())
+                    .max(Duration::from_millis(1)),
+            ),
+            None => {
+                outcome.has_more_work |= *progress != RecoveryProgress::Done && !self.recoveries().is_empty()
+            }
         }
     }
 
-    /// Those of all transports, each once.
+    /// Returns the recoveries of all transports. One that several transports share is there once.
     fn recoveries(&self) -> Vec<Arc<dyn AttemptRecovery>> {
         let mut distinct = Vec::new();
         for recovery in self.transports.values().filter_map(|it| it.attempt_recovery()) {
@@ -120,7 +126,7 @@ impl Relay {
     }
 }
 
-/// It at most doubles, because a quick part may have had only messages with nothing to recover.
+/// The size at most doubles, because a quick part may have had only messages with nothing to recover.
 fn next_part_size(size: usize, took: Duration) -> usize {
     let fitting = size as u128 * PART_TIME.as_millis() / took.as_millis().max(1);
     let largest = LARGEST_PART.min(size * 2);

@@ -7,7 +7,7 @@ use storybus_client::resend::KnownRestore;
 use storybus_protocol::rule;
 
 use crate::outbox::State;
-use crate::relay::attempt::Made;
+use crate::relay::attempt::FinishedAttempt;
 
 /// The checks of one bus. A check includes the resend that it finds necessary.
 #[derive(Debug)]
@@ -16,6 +16,7 @@ pub(super) struct RestoreWatch {
     pub(super) next_check: Duration,
     /// Whether the bus refuses new messages. None is claimed until a check has ended.
     pub(super) is_demanded: bool,
+    /// This can abort the check that is running, if one is.
     pub(super) running: Option<AbortHandle>,
 }
 
@@ -35,11 +36,11 @@ impl RestoreWatch {
     }
 
     /// A publish names the known restore, so its answer says as much as a check.
-    pub(super) fn note_attempt(&mut self, made: &Made, next_check: Duration) {
-        let image = &made.settling.image;
-        if image.state == State::Delivered {
+    pub(super) fn note_attempt(&mut self, attempt: &FinishedAttempt, next_check: Duration) {
+        let update = &attempt.result.update;
+        if update.state == State::Delivered {
             self.next_check = next_check;
         }
-        self.is_demanded |= image.last.rule.as_deref() == Some(rule::BUS_RESTORED);
+        self.is_demanded |= update.last.rule.as_deref() == Some(rule::BUS_RESTORED);
     }
 }

@@ -1,4 +1,4 @@
-//! When the loop asks a bus whether it was restored.
+//! Decides when the loop asks a bus whether it was restored from a backup.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use super::Run;
 use super::restore_watch::{FinishedRestoreCheck, RestoreWatch};
 use super::state::FinishedRequest;
 use crate::outbox::MEMORY;
-use crate::relay::goal::Goal;
+use crate::relay::scope::Scope;
 
 impl Run<'_> {
     /// A relay checks at its start if the bus can have lost anything: it may end again before its next check.
@@ -20,7 +20,7 @@ impl Run<'_> {
             if transport.bus().is_none() || relay.restore_check.is_zero() {
                 continue;
             }
-            let has_delivered = matches!(self.goal, Goal::Everything)
+            let has_delivered = matches!(self.scope, Scope::Everything)
                 && !self.stopping
                 && tokio::select! {
                     biased;
@@ -41,13 +41,13 @@ impl Run<'_> {
                 is_demanded: false,
                 running: None,
             };
-            self.work.restores.insert(target.clone(), watch);
+            self.state.restores.insert(target.clone(), watch);
         }
     }
 
-    /// The restore that a publish to this target names. `None`: the relay does not resend to it.
+    /// Returns the restore that a publish to this target names, or `None` if the relay does not resend to it.
     pub(super) fn known_restore(&self, target: &str) -> Option<KnownRestore> {
-        self.work.restores.get(target)?;
+        self.state.restores.get(target)?;
         Some(
             self.watches
                 .known_restores
@@ -63,12 +63,12 @@ impl Run<'_> {
             return None;
         }
         let relay = self.relay;
-        let is_relaying = matches!(self.goal, Goal::Everything);
+        let is_relaying = matches!(self.scope, Scope::Everything);
         let mut next_in = Vec::new();
         for (target, transport) in &relay.transports {
             let (Some(watch), Some(traffic), Some(bus)) = (
-                self.work.restores.get_mut(target),
-                self.work.traffic.get(target),
+                self.state.restores.get_mut(target),
+                self.state.traffic.get(target),
                 transport.bus(),
             ) else {
                 continue;
@@ -83,7 +83,7 @@ impl Run<'_> {
             }
             let (check, handle) = abortable(relay.check_restore(target, bus, watch.is_demanded));
             watch.running = Some(handle);
-            self.work.slow += 1;
+            self.state.slow_requests += 1;
             let finished = check.map(|known| {
                 FinishedRequest::RestoreCheck(FinishedRestoreCheck {
                     target: target.clone(),
@@ -97,8 +97,8 @@ impl Run<'_> {
 
     /// Lets new messages be claimed again. After a failed check, the bus refuses them, which begins the next.
     pub(super) fn apply_restore_checks(&mut self, now: Duration) {
-        for FinishedRestoreCheck { target, known } in self.work.restore_checks.drain(..) {
-            if let Some(watch) = self.work.restores.get_mut(&target) {
+        for FinishedRestoreCheck { target, known } in self.state.restore_checks.drain(..) {
+            if let Some(watch) = self.state.restores.get_mut(&target) {
                 watch.running = None;
                 watch.is_demanded = false;
                 watch.next_check = now.saturating_add(self.relay.restore_check);
@@ -109,10 +109,10 @@ impl Run<'_> {
         }
     }
 
-    /// A resend can take long, and any relay can continue it.
+    /// A stop does not wait for a check, because its resend can take long, and any relay can continue it.
     pub(super) fn abort_restore_checks(&self) {
         let running = self
-            .work
+            .state
             .restores
             .values()
             .filter_map(|watch| watch.running.as_ref());

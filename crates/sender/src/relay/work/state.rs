@@ -4,79 +4,92 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::restore_watch::{FinishedRestoreCheck, RestoreWatch};
-use crate::outbox::{Own, State};
+use crate::outbox::{OwnedConnection, State};
 use crate::ports::fraction;
 use crate::relay::Relay;
-use crate::relay::attempt::{Made, Standing, millis};
-use crate::relay::goal::Goal;
+use crate::relay::attempt::{FinishedAttempt, TargetSignal};
 use crate::relay::probe::FinishedProbe;
+use crate::relay::scope::Scope;
 use crate::relay::target::{TargetFailure, TargetFailureKind};
 use crate::relay::traffic::Traffic;
 
-/// What the loop holds.
+/// What the loop keeps between its steps.
 #[derive(Default)]
-pub(super) struct Work {
-    pub(super) session: Option<Own>,
+pub(super) struct LoopState {
+    /// The connection of the last step, unless that has failed.
+    pub(super) connection: Option<OwnedConnection>,
+    /// Each target's messages in flight, its limit for them, and its pauses.
     pub(super) traffic: BTreeMap<String, Traffic>,
-    /// What came back and is not settled.
-    pub(super) back: Vec<Made>,
+    /// The attempts that have ended, and that the next step settles.
+    pub(super) finished: Vec<FinishedAttempt>,
     /// The probes that have ended since the last step began.
-    pub(super) probed: Vec<FinishedProbe>,
-    /// For each target that is a bus.
+    pub(super) finished_probes: Vec<FinishedProbe>,
+    /// The restore checks of each target that is a bus.
     pub(super) restores: BTreeMap<String, RestoreWatch>,
     /// The checks that have ended since the last step began.
     pub(super) restore_checks: Vec<FinishedRestoreCheck>,
-    /// The ids of what is claimed and not settled.
-    pub(super) busy: BTreeSet<i64>,
-    /// Probes, checks for restores, and attempts to targets with their own schedule, which may take minutes.
-    pub(super) slow: usize,
-    pub(super) failures: u32,
+    /// The ids of the messages that this relay has claimed and not settled.
+    pub(super) claimed: BTreeSet<i64>,
+    /// How many running requests may take minutes: probes, restore checks, and attempts to targets with their own
+    /// schedule. The results of quick attempts do not wait for these.
+    pub(super) slow_requests: usize,
+    /// How many steps in a row have failed.
+    pub(super) failed_steps: u32,
+    /// When the first of those steps failed.
     pub(super) failing_since: Option<Duration>,
-    /// Each row for itself, since a step failed for what was written.
-    pub(super) singly: bool,
-    /// The ids of what cannot be written, as far as it was told.
-    pub(super) stuck: BTreeSet<i64>,
+    /// Whether the next step goes row by row, because the database has refused a row.
+    pub(super) is_row_by_row: bool,
+    /// The ids of the unwritable rows that the observer knows of.
+    pub(super) reported_unwritable: BTreeSet<i64>,
 }
 
 /// A request to a partner that has ended.
 pub(super) enum FinishedRequest {
-    Attempt(Box<Made>),
+    Attempt(Box<FinishedAttempt>),
     Probe(FinishedProbe),
     RestoreCheck(FinishedRestoreCheck),
 }
 
-impl Work {
-    pub(super) fn came_back(&mut self, relay: &Relay, goal: &mut Goal, request: FinishedRequest) {
-        let mut made = match request {
-            FinishedRequest::Attempt(made) => *made,
+impl LoopState {
+    /// Keeps a finished request for the next step. An attempt's answer changes its target's pause and limit at once.
+    pub(super) fn note_finished(&mut self, relay: &Relay, scope: &mut Scope, request: FinishedRequest) {
+        let mut attempt = match request {
+            FinishedRequest::Attempt(attempt) => *attempt,
             FinishedRequest::Probe(probe) => {
-                self.slow = self.slow.saturating_sub(1);
-                self.probed.push(probe);
+                self.slow_requests = self.slow_requests.saturating_sub(1);
+                self.finished_probes.push(probe);
                 return;
             }
             FinishedRequest::RestoreCheck(check) => {
-                self.slow = self.slow.saturating_sub(1);
+                self.slow_requests = self.slow_requests.saturating_sub(1);
                 self.restore_checks.push(check);
                 return;
             }
         };
-        if let Some(watch) = self.restores.get_mut(&made.target) {
-            watch.note_attempt(&made, relay.clock.elapsed().saturating_add(relay.restore_check));
+        if let Some(watch) = self.restores.get_mut(&attempt.target) {
+            watch.note_attempt(
+                &attempt,
+                relay.clock.elapsed().saturating_add(relay.restore_check),
+            );
         }
-        self.slow = self.slow.saturating_sub(usize::from(made.schedule.is_some()));
-        if let Some(traffic) = self.traffic.get_mut(&made.target) {
-            let id = made.settling.image.id;
-            if let Some(attempt) = &made.answered {
-                let changes =
-                    traffic
-                        .state()
-                        .answered(&made.key, attempt, relay.clock.elapsed(), relay.wall_time());
-                changes.for_each(|change| relay.observer.target_changed(&made.target, &change));
+        self.slow_requests = self
+            .slow_requests
+            .saturating_sub(usize::from(attempt.schedule.is_some()));
+        if let Some(traffic) = self.traffic.get_mut(&attempt.target) {
+            let id = attempt.result.update.id;
+            if let Some(answered) = &attempt.answered {
+                let changes = traffic.state().answered(
+                    &attempt.key,
+                    answered,
+                    relay.clock.elapsed(),
+                    relay.wall_time(),
+                );
+                changes.for_each(|change| relay.observer.target_changed(&attempt.target, &change));
             }
-            match made.sender {
-                Some(Standing::Good) => traffic.delivered(),
-                Some(Standing::Bad(failure)) => {
-                    let failure = failure_for_goal(failure, goal, id);
+            match attempt.signal {
+                Some(TargetSignal::Working) => traffic.delivered(),
+                Some(TargetSignal::Failing(failure)) => {
+                    let failure = failure_for_scope(failure, scope, id);
                     let now = relay.clock.elapsed();
                     // People and programs need the whole answer that has parked a message or left it in doubt.
                     let is_doubt = matches!(
@@ -84,28 +97,28 @@ impl Work {
                         TargetFailureKind::Doubt | TargetFailureKind::GatewayDoubt
                     );
                     if !is_doubt
-                        && made.settling.image.state == State::Pending
-                        && let Some(answer) = &mut made.settling.evidence
+                        && attempt.result.update.state == State::Pending
+                        && let Some(answer) = &mut attempt.result.evidence
                     {
-                        traffic.pages.omit_repeated(answer, &made.key, now);
+                        traffic.pages.omit_repeated(answer, &attempt.key, now);
                     }
-                    match (traffic.failed(id, &failure, now, fraction(&*relay.random)), goal) {
-                        (Some(pause), _) => relay.observer.paused(&made.target, pause),
+                    match (traffic.failed(id, &failure, now, fraction(&*relay.random)), scope) {
+                        (Some(pause), _) => relay.observer.paused(&attempt.target, pause),
                         // Only this message pauses. A program that sends and ends leaves it due for its next run.
-                        (None, Goal::Everything) if made.kept => {
-                            made.settling.pause = failure.requested.map_or(0, millis)
+                        (None, Scope::Everything) if attempt.is_kept => {
+                            attempt.result.delay = failure.requested.unwrap_or_default()
                         }
-                        (None, Goal::These(these)) if made.kept => these.give_up(id),
+                        (None, Scope::Selection(selection)) if attempt.is_kept => selection.give_up(id),
                         (None, _) => {}
                     }
                 }
                 None => {}
             }
         }
-        self.back.push(made);
+        self.finished.push(attempt);
     }
 
-    /// How long until a target that pauses may be sent to again, or probed.
+    /// The time until the relay may send to a paused target again, or probe one.
     pub(super) fn pause_ends_in(&self, now: Duration) -> Option<Duration> {
         let changes = self
             .traffic
@@ -115,17 +128,17 @@ impl Work {
     }
 }
 
-/// What the failure of the message `id` means to a relay that may end with its given messages.
-fn failure_for_goal(failure: TargetFailure, goal: &Goal, id: i64) -> TargetFailure {
-    let kind = match (goal, failure.kind) {
-        // The rounds of the messages end an outage.
-        (Goal::These(_), TargetFailureKind::Outage { .. } | TargetFailureKind::GatewayFailed) => {
+/// Adapts the failure of the message `id` for a run with a selection, which must end even if its target stays down.
+fn failure_for_scope(failure: TargetFailure, scope: &Scope, id: i64) -> TargetFailure {
+    let kind = match (scope, failure.kind) {
+        // The target does not pause, so each message uses up its rounds and is parked.
+        (Scope::Selection(_), TargetFailureKind::Outage { .. } | TargetFailureKind::GatewayFailed) => {
             TargetFailureKind::MessageFailed
         }
-        (Goal::These(_), TargetFailureKind::GatewayThrottled) => TargetFailureKind::Throttled,
-        // Given messages wait behind this one, so it would be claimed again at once.
-        (Goal::These(_), TargetFailureKind::AmbiguouslyRefused | TargetFailureKind::Doubt)
-            if !goal.wants(id) && failure.requested.is_some() =>
+        (Scope::Selection(_), TargetFailureKind::GatewayThrottled) => TargetFailureKind::Throttled,
+        // Selected messages wait behind this one, so without a pause of the target it would be claimed again at once.
+        (Scope::Selection(_), TargetFailureKind::AmbiguouslyRefused | TargetFailureKind::Doubt)
+            if !scope.includes(id) && failure.requested.is_some() =>
         {
             TargetFailureKind::Refused
         }

@@ -6,9 +6,9 @@ use futures::{FutureExt as _, StreamExt as _};
 
 use super::Run;
 
-/// How long the first that came back waits for others before it is settled, while more are under way.
+/// How long the first attempt that ends waits for others that are still running, before a step settles it.
 const GATHER: Duration = Duration::from_millis(2);
-/// The same after a step on a distant database.
+/// The longest such wait, which follows a step on a distant database.
 const LONGEST_GATHER: Duration = Duration::from_millis(50);
 /// The longest rest between two steps on SQLite.
 const LONGEST_REST: Duration = Duration::from_millis(50);
@@ -17,31 +17,35 @@ impl Run<'_> {
     /// Waits until there is something to do: attempts have ended, a message is due, or one was enqueued.
     pub(super) async fn wait(&mut self, longest: Duration, gather: Duration) {
         let relay = self.relay;
-        let failing = self.work.failures > 0;
+        let failing = self.state.failed_steps > 0;
         let mut timer = relay.clock.sleep(longest);
         let mut gathering = false;
         loop {
             // Attempts often end together, and then share a step.
-            while let Some(Some(made)) = self.running.next().now_or_never() {
-                self.work.came_back(relay, self.goal, made);
+            while let Some(Some(attempt)) = self.running.next().now_or_never() {
+                self.state.note_finished(relay, self.scope, attempt);
             }
             let over = self.is_over();
             if over {
                 self.abort_restore_checks();
             }
-            let (back, running) = (self.work.back.len(), self.running.len());
+            let (finished, running) = (self.state.finished.len(), self.running.len());
             if !failing {
                 // The answers of quick targets do not wait for those of slow ones.
-                let expected = match self.work.back.last() {
-                    Some(made) if made.schedule.is_none() => running.saturating_sub(self.work.slow),
+                let expected = match self.state.finished.last() {
+                    Some(attempt) if attempt.schedule.is_none() => {
+                        running.saturating_sub(self.state.slow_requests)
+                    }
                     _ => running,
                 };
-                let enough = expected == 0 || (gather == GATHER && back * 4 >= expected + back);
-                let has_news = !self.work.probed.is_empty() || !self.work.restore_checks.is_empty();
-                if (over && running == 0) || (back > 0 && enough) || has_news {
+                // With the short wait, a quarter of the attempts is enough for a step.
+                let enough = expected == 0 || (gather == GATHER && finished * 4 >= expected + finished);
+                let has_news =
+                    !self.state.finished_probes.is_empty() || !self.state.restore_checks.is_empty();
+                if (over && running == 0) || (finished > 0 && enough) || has_news {
                     return;
                 }
-                if back > 0 && !gathering {
+                if finished > 0 && !gathering {
                     gathering = true;
                     timer = relay.clock.sleep(gather);
                 }
@@ -49,10 +53,10 @@ impl Run<'_> {
             tokio::select! {
                 biased;
                 () = &mut self.stop, if !self.stopping => self.stopping = true,
-                Some(made) = self.running.next(), if running > 0 => self.work.came_back(relay, self.goal, made),
+                Some(attempt) = self.running.next(), if running > 0 => self.state.note_finished(relay, self.scope, attempt),
                 () = &mut timer => return,
                 () = relay.outbox.woken(), if !failing && !over => {
-                    if running == self.work.slow {
+                    if running == self.state.slow_requests {
                         return;
                     }
                     if !gathering {
@@ -64,7 +68,7 @@ impl Run<'_> {
         }
     }
 
-    /// Leaves the database to others, while attempts end.
+    /// Leaves the database to the application until this moment. Attempts go on meanwhile.
     pub(super) async fn rest(&mut self, until: Duration) {
         let relay = self.relay;
         let mut timer = relay.clock.sleep(until.saturating_sub(relay.clock.elapsed()));
@@ -72,7 +76,7 @@ impl Run<'_> {
             tokio::select! {
                 biased;
                 () = &mut self.stop => self.stopping = true,
-                Some(made) = self.running.next(), if !self.running.is_empty() => self.work.came_back(relay, self.goal, made),
+                Some(attempt) = self.running.next(), if !self.running.is_empty() => self.state.note_finished(relay, self.scope, attempt),
                 () = &mut timer => return,
             }
         }
@@ -89,9 +93,10 @@ pub(super) fn gather_after(took: Duration, on_a_file: bool) -> Duration {
     }
 }
 
-/// How long a step is followed by none. SQLite has no queue for its write lock: who wants it looks again after a while, and would hardly ever find it
-/// free beside a relay at full load. So the producers' own transactions have a quarter of the time for themselves; measured, the longest of a
-/// hundred waited 57 and 83 ms instead of 330 and 104. A step of a second or more has waited for others itself, or the process was stopped.
+/// How long the loop rests after a step, which leaves the application a quarter of the time.
+///
+/// SQLite has no queue for its write lock. A writer tries again after a while, and would hardly ever find the lock free
+/// next to a busy relay. A step of a second or more has itself waited for others, or the process was stopped.
 pub(super) fn rest_after(took: Duration, on_a_file: bool) -> Duration {
     if on_a_file && took < LONGEST_REST * 20 {
         (took / 3).min(LONGEST_REST)

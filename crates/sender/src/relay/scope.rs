@@ -1,4 +1,4 @@
-//! What a relay works for: everything, or given messages.
+//! Which messages a relay sends: all of them, or a selection.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -6,14 +6,12 @@ use std::time::Duration;
 use serde::Serialize;
 
 use crate::outbox::State;
-use crate::outbox::step::{Standing, UNTIL_RELEASED};
-
-use super::attempt::millis;
+use crate::outbox::step::{MessageProgress, WHILE_HELD};
 
 /// How many of the given messages are looked at in one step. The earliest first, so that the first of a line is always among them.
 const WINDOW: usize = 256;
 /// How many of one line are looked at: the one that is sent, and the one that the same step claims after it.
-const WINDOW_OF_LINE: usize = 2;
+const WINDOW_OF_GROUP: usize = 2;
 
 /// What became of a message that was to be sent.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -47,16 +45,16 @@ pub enum Fate {
     Unknown,
 }
 
-/// What a relay works for.
+/// Which messages a run of a relay sends.
 #[derive(Debug)]
-pub(super) enum Goal {
+pub(super) enum Scope {
     Everything,
-    These(These),
+    Selection(Selection),
 }
 
-/// Given messages.
+/// The messages that a run was asked to send, and how far each is.
 #[derive(Debug)]
-pub(super) struct These {
+pub(super) struct Selection {
     left: BTreeSet<i64>,
     /// Those of `left` that steps look at.
     watched: BTreeSet<i64>,
@@ -66,7 +64,7 @@ pub(super) struct These {
     fates: BTreeMap<i64, Fate>,
 }
 
-impl These {
+impl Selection {
     pub(super) fn new(ids: &[i64]) -> Self {
         Self {
             left: ids.iter().copied().collect(),
@@ -102,21 +100,21 @@ impl These {
 
     /// Watches only the first messages of each of these lines. If all that were watched have ended, the line is held
     /// or another relay sends it, so it watches all.
-    fn watch_heads(&mut self, standings: &[Standing]) {
-        let mut lines: BTreeMap<(&str, &str), Vec<i64>> = BTreeMap::new();
-        for standing in standings {
-            if let Some(group) = &standing.group {
-                let open = lines.entry((&standing.target, group)).or_default();
-                open.extend(self.left.get(&standing.id));
+    fn watch_heads(&mut self, progress: &[MessageProgress]) {
+        let mut groups: BTreeMap<(&str, &str), Vec<i64>> = BTreeMap::new();
+        for message in progress {
+            if let Some(group) = &message.group {
+                let open = groups.entry((&message.target, group)).or_default();
+                open.extend(self.left.get(&message.id));
             }
         }
-        for ((target, group), open) in lines {
-            let line = (target.to_owned(), group.to_owned());
-            let mut behind = self.behind.remove(&line).unwrap_or_default();
+        for ((target, group), open) in groups {
+            let order_group = (target.to_owned(), group.to_owned());
+            let mut behind = self.behind.remove(&order_group).unwrap_or_default();
             let count = if open.is_empty() {
                 usize::MAX
             } else {
-                WINDOW_OF_LINE
+                WINDOW_OF_GROUP
             };
             for id in open {
                 self.watched.remove(&id);
@@ -126,7 +124,7 @@ impl These {
             self.watched
                 .extend(heads.filter(|id| self.left.contains(id)).take(count));
             if !behind.is_empty() {
-                self.behind.insert(line, behind);
+                self.behind.insert(order_group, behind);
             }
         }
     }
@@ -140,36 +138,35 @@ impl These {
 
     /// Learns from a step where the messages it asked for stand. What is under way at this relay is not held, whatever its line says. Others that hold
     /// one of them are waited for as long as a `pause`; what is put off itself, as long as `patience`.
-    pub(super) fn learn(
+    pub(super) fn note_progress(
         &mut self,
-        asked: &[i64],
-        standings: &[Standing],
-        busy: &BTreeSet<i64>,
+        selected: &[i64],
+        progress: &[MessageProgress],
+        claimed: &BTreeSet<i64>,
         given_up: &BTreeSet<String>,
         (pause, patience): (Duration, Duration),
     ) {
-        let mut missing: BTreeSet<i64> = asked.iter().copied().collect();
-        let (pause, patience) = (millis(pause), millis(patience));
-        for standing in standings {
-            let id = standing.id;
+        let mut missing: BTreeSet<i64> = selected.iter().copied().collect();
+        for message in progress {
+            let id = message.id;
             missing.remove(&id);
-            match standing.state {
+            match message.state {
                 State::Delivered => self.end(id, Fate::Delivered),
                 State::Refused => self.end(id, Fate::Refused),
                 State::Parked => self.end(id, Fate::Parked),
-                State::Pending => match standing.holder.as_ref().or(standing.original.as_ref()) {
-                    Some(holder) if holder.state == State::Parked => self.end(
+                State::Pending => match message.first_of_group.as_ref().or(message.original.as_ref()) {
+                    Some(blocker) if blocker.state == State::Parked => self.end(
                         id,
                         Fate::Held {
-                            by: holder.key.clone(),
+                            by: blocker.key.clone(),
                             parked: true,
                         },
                     ),
                     // The fate of that one is open, and decides.
-                    Some(holder)
-                        if (standing.holder.is_none() || holder.due_in == UNTIL_RELEASED)
-                            && self.left.contains(&holder.id) => {}
-                    Some(original) if standing.holder.is_none() => self.end(
+                    Some(blocker)
+                        if (message.first_of_group.is_none() || blocker.due_in == WHILE_HELD)
+                            && self.left.contains(&blocker.id) => {}
+                    Some(original) if message.first_of_group.is_none() => self.end(
                         id,
                         Fate::Held {
                             by: original.key.clone(),
@@ -177,30 +174,32 @@ impl These {
                         },
                     ),
                     // It rests between its rounds, and is not one of those that are to be sent.
-                    Some(holder)
-                        if !holder.leased && holder.due_in > pause && !self.given.contains(&holder.id) =>
+                    Some(blocker)
+                        if !blocker.is_claimed
+                            && blocker.due_in > pause
+                            && !self.given.contains(&blocker.id) =>
                     {
                         self.end(
                             id,
                             Fate::Held {
-                                by: holder.key.clone(),
+                                by: blocker.key.clone(),
                                 parked: false,
                             },
                         )
                     }
-                    _ if given_up.contains(&standing.target) && !busy.contains(&id) => {
+                    _ if given_up.contains(&message.target) && !claimed.contains(&id) => {
                         self.end(id, Fate::Untried)
                     }
                     // The first of its line awaits a receipt.
-                    Some(holder) if !holder.leased && holder.due_in > patience => self.end(
+                    Some(blocker) if !blocker.is_claimed && blocker.due_in > patience => self.end(
                         id,
                         Fate::Held {
-                            by: holder.key.clone(),
+                            by: blocker.key.clone(),
                             parked: false,
                         },
                     ),
                     // Its partner has put it off for so long.
-                    None if !standing.leased && standing.due_in > patience => self.end(id, Fate::Untried),
+                    None if !message.is_claimed && message.due_in > patience => self.end(id, Fate::Untried),
                     _ => {}
                 },
             }
@@ -208,39 +207,39 @@ impl These {
         for id in missing {
             self.end(id, Fate::Unknown);
         }
-        self.watch_heads(standings);
+        self.watch_heads(progress);
     }
 }
 
-impl Goal {
+impl Scope {
     /// The messages to look at in the next step; `None`: all.
     pub(super) fn window(&self) -> Option<Vec<i64>> {
         match self {
             Self::Everything => None,
-            Self::These(these) => Some(these.watched.iter().take(WINDOW).copied().collect()),
+            Self::Selection(selection) => Some(selection.watched.iter().take(WINDOW).copied().collect()),
         }
     }
 
     /// Whether the next step would look at a message that is not among these, which are sorted.
-    pub(super) fn has_others_than(&self, asked: Option<&[i64]>) -> bool {
-        let (Some(window), Some(asked @ [_, ..])) = (self.window(), asked) else {
+    pub(super) fn has_others_than(&self, selected: Option<&[i64]>) -> bool {
+        let (Some(window), Some(selected @ [_, ..])) = (self.window(), selected) else {
             return false;
         };
-        window.iter().any(|id| asked.binary_search(id).is_err())
+        window.iter().any(|id| selected.binary_search(id).is_err())
     }
 
     /// Whether the message was asked for.
-    pub(super) fn wants(&self, id: i64) -> bool {
+    pub(super) fn includes(&self, id: i64) -> bool {
         match self {
             Self::Everything => true,
-            Self::These(these) => these.given.contains(&id),
+            Self::Selection(selection) => selection.given.contains(&id),
         }
     }
 
     pub(super) fn is_over(&self) -> bool {
         match self {
             Self::Everything => false,
-            Self::These(these) => these.left.is_empty(),
+            Self::Selection(selection) => selection.left.is_empty(),
         }
     }
 }
