@@ -18,6 +18,7 @@
 //! ```
 
 mod error;
+mod takedown;
 
 use std::sync::{Mutex, OnceLock, PoisonError};
 use std::time::Duration;
@@ -25,12 +26,14 @@ use std::time::Duration;
 pub use error::{AdminError, ReleaseRefusal};
 use storybus_edi::Store;
 pub use storybus_edi::{ReleaseScope, ReleasedNumbers};
+use storybus_sender::envelope::MAX_BUS_MESSAGE;
 use storybus_sender::outbox::{
     ArrivalStatus, BUS, DATABASE_CHANGED, Entry, Filter, OperatorError, RowChanges, State,
 };
 pub use storybus_sender::outbox::{Confirmed, MessageStatus};
 use storybus_sender::ports::{Clock as _, SystemClock};
 use storybus_sender::{Key, Outbox, Target};
+pub use takedown::StoryTakedown;
 
 /// How long the answer holds whether there are EDI tables. Asking costs a connection, and a command may change
 /// thousands of messages.
@@ -139,9 +142,27 @@ impl OutboxAdmin {
     }
 
     /// Refuses a parked or pending message in the operator's name. Its key stays known, and its group goes on.
+    ///
+    /// Ask first whether it is a [takedown](Self::pending_takedown).
     pub async fn drop(&self, target: &Target, key: &Key) -> Result<(), AdminError> {
         self.reconcile(target, key).await?;
         Ok(RowChanges(&self.outbox).drop(target, key).await?)
+    }
+
+    /// The takedown that consumers would miss if this message were dropped. It is `None` for any other message, and for
+    /// one that is delivered or refused.
+    pub async fn pending_takedown(
+        &self,
+        target: &Target,
+        key: &Key,
+    ) -> Result<Option<StoryTakedown>, AdminError> {
+        let may_be_one = |it: &Entry| {
+            !it.state.is_final() && usize::try_from(it.size).is_ok_and(|size| size <= MAX_BUS_MESSAGE)
+        };
+        if !self.find(target, key).await?.as_ref().is_some_and(may_be_one) {
+            return Ok(None);
+        }
+        Ok(StoryTakedown::read(&self.outbox.payload(target, key).await?))
     }
 
     /// What speaks against a [release](Self::release): the partner has accepted the message, or may have it.

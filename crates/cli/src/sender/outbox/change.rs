@@ -3,7 +3,7 @@
 use clap::Args;
 use serde_json::{Map, Value, json};
 use storybus_edi::Store;
-use storybus_outbox_admin::{AdminError, OutboxAdmin};
+use storybus_outbox_admin::{AdminError, OutboxAdmin, StoryTakedown};
 use storybus_sender::message::Key;
 use storybus_sender::outbox::{OperatorError, Outbox};
 
@@ -119,16 +119,47 @@ pub(super) async fn drop(args: &DropArgs, outbox: &Outbox, json: bool) -> Result
     for text in &args.keys {
         keys.push(key(text, &target)?);
     }
-    let what = match keys.as_slice() {
+    let (mut done, admin) = (Done::default(), OutboxAdmin::new(outbox.clone()));
+    let mut takedowns = Vec::new();
+    for key in &keys {
+        // A row that cannot be read must remain droppable, and the drop itself reports a failing database.
+        if let Ok(Some(takedown)) = admin.pending_takedown(&target, key).await {
+            takedowns.push((key, takedown));
+        }
+    }
+    let mut what = match keys.as_slice() {
         [only] => format!("drop the message {only}: it is never sent"),
         several => format!("drop {} messages: they are never sent", several.len()),
     };
+    for (key, takedown) in &takedowns {
+        what = format!("{what}. {}", takedown_warning(key, takedown));
+    }
     output::confirm(&what, args.yes.yes)?;
-    let (mut done, admin) = (Done::default(), OutboxAdmin::new(outbox.clone()));
     for (key, typed) in keys.iter().zip(&args.keys) {
         done.note(outbox, (key, typed), admin.drop(&target, key).await)?;
     }
-    done.end(outbox, json, ("drop", "refused: dropped")).await
+    takedowns.retain(|(key, _)| done.done.iter().any(|it| it == key.as_str()));
+    let listed = takedowns
+        .iter()
+        .map(|(key, it)| json!({"key": key.as_str(), "story_id": it.story_id, "story_type": it.story_type}));
+    done.members.insert("takedowns".to_owned(), listed.collect());
+    let code = done.end(outbox, json, ("drop", "refused: dropped")).await?;
+    for (key, takedown) in takedowns.iter().filter(|_| !json) {
+        let warning = takedown_warning(key, takedown);
+        output::note(&plain(&format!(
+            "{warning}. Let the producer send the story as {} again, with a new message_id.",
+            takedown.story_type
+        )));
+    }
+    Ok(code)
+}
+
+fn takedown_warning(key: &Key, takedown: &StoryTakedown) -> String {
+    format!(
+        "{key} takes the story {} down ({}). Consumers that do not get it keep showing the story, and the bus \
+         raises no alert",
+        takedown.story_id, takedown.story_type
+    )
 }
 
 pub(super) async fn confirm(args: &ConfirmArgs, outbox: &Outbox, json: bool) -> Result<u8, Failure> {

@@ -161,6 +161,9 @@ const DROP_HELP: &str = "\
 A parked or pending message becomes refused, with the rule operator.dropped. Its bytes and its key
 stay in the outbox, and the same key is never sent again. This cannot be undone.
 
+The command says if a message is a takedown: a story.context whose story_type is KILLED or SPIKED.
+Consumers keep showing that story until the producer sends the takedown again.
+
 Example:
   storybus outbox drop 0199b3d0-7a2e-7b31-8c55-4d2f9e6a1b07";
 

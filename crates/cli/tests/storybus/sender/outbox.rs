@@ -95,6 +95,47 @@ fn what_is_parked_is_listed_shown_and_resent_in_its_order() {
 }
 
 #[test]
+fn a_drop_says_when_its_message_is_a_takedown() {
+    let (home, _bus) = with_bus(&["--demo"]);
+    let envelopes = ["KILLED", "SPIKED", "ARCHIVED", "ACTIVE"].map(|story_type| {
+        let mut envelope = snapshot(&story_type.to_lowercase(), 1);
+        envelope["payload"]["story_type"] = story_type.into();
+        if story_type != "ACTIVE" {
+            envelope["payload"].as_object_mut().unwrap().remove("lifecycle");
+        }
+        envelope
+    });
+    files(&home, &envelopes);
+    let nobody = ["--url", "http://127.0.0.1:1/v1/", "--max-attempts", "1"];
+    let (code, out, err) = send(
+        &home,
+        &[&nobody[..], &["0.json", "1.json", "2.json", "3.json"]].concat(),
+    );
+    assert_eq!(code, 4, "{out}{err}");
+    let [killed, spiked, archived, active] = envelopes.each_ref().map(id);
+
+    let warning = format!("{killed} takes the story killed down (KILLED). Consumers that do not get it keep");
+    let (code, _, err) = run(&home, &["drop", &killed]);
+    assert!(code == 2 && err.contains(&warning), "before it asks: {err}");
+    let (code, _, err) = run(&home, &["drop", &killed, &active, "--yes"]);
+    assert!(
+        code == 0 && err.contains(&warning) && !err.contains(&active),
+        "{err}"
+    );
+    assert!(err.contains("send the story as KILLED again"), "{err}");
+
+    let (code, _, err) = run(&home, &["drop", &killed, "--yes"]);
+    assert!(
+        code == 3 && !err.contains(&warning),
+        "it is dropped already: {err}"
+    );
+    assert_eq!(
+        outbox(&home, &["drop", &spiked, &archived, "--yes"])["takedowns"],
+        serde_json::json!([{"key": spiked, "story_id": "spiked", "story_type": "SPIKED"}])
+    );
+}
+
+#[test]
 fn what_is_dropped_is_refused_and_its_group_goes_on() {
     let (home, bus, envelopes) = parked();
     let ids: Vec<String> = envelopes.iter().map(id).collect();
