@@ -46,10 +46,14 @@ async fn a_relay_places_them_in_parts() {
     let db = backlog("pending").await;
     let (partner, recorder) = (Partner::new(), Recorder::new());
     let relay = db.relay(&partner, &recorder).until_empty();
-    let run = relay.run(std::future::pending());
-    db.while_time_passes_by(Duration::from_millis(1), run)
-        .await
-        .unwrap();
+    // `while_time_passes` needs the write lock, which these rows keep for too long on a busy machine.
+    let time_passes = async {
+        loop {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+            db.clock.advance(Duration::from_millis(1));
+        }
+    };
+    relay.run(time_passes).await.unwrap();
     let delivered = "SELECT count(*) FROM sender_log WHERE state = 'delivered'";
     assert_eq!(db.caller().await.int(delivered).await, 7);
     assert_eq!(rows_of_largest_statement(&db).await, 4);
