@@ -2465,6 +2465,23 @@ Resources:
       TreatMissingData: notBreaching
       AlarmActions: !If [Notifies, [!If [HasAlarmTopic, !Ref AlarmTopicArn, !Ref AlarmTopic]], !Ref AWS::NoValue]
 
+  NewTakedownsMissing:
+    Type: AWS::CloudWatch::Alarm
+    Properties:
+      AlarmName: !Sub ${AWS::StackName}-new-takedown-missing
+      AlarmDescription: A consumer lacks a takedown of the last half hour, and `storybus status` names its story. This fires even while older ones keep takedown-missing on. See docs/troubleshooting.md#a-takedown-is-missing.
+      Namespace: StoryBus
+      MetricName: NewTakedownsMissing
+      Dimensions: [{Name: Deployment, Value: !Ref "AWS::StackName"}, {Name: Function, Value: setup}]
+      Statistic: Sum
+      Period: 300
+      EvaluationPeriods: 2
+      DatapointsToAlarm: 1
+      Threshold: 0
+      ComparisonOperator: GreaterThanThreshold
+      TreatMissingData: notBreaching
+      AlarmActions: !If [Notifies, [!If [HasAlarmTopic, !Ref AlarmTopicArn, !Ref AlarmTopic]], !Ref AWS::NoValue]
+
   RefusedKills:
     Type: AWS::CloudWatch::Alarm
     Properties:

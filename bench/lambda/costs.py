@@ -37,7 +37,7 @@ PUSH_MS = 130  # an endpoint that answers in 100 ms
 
 # --- A month of a stack, whatever it does.
 MONTH = 30 * 86_400
-ALARMS, ALARM = 48, 0.10  # and two for each consumer
+ALARMS, ALARM = 50, 0.10  # and two for each consumer
 SECRET, METRICS, POLLING, DASHBOARD = 0.40, 25 * 0.30, 0.32, 3.00
 INTERNAL_QUEUES = 4  # Lambda polls these, and the queue of each push consumer
 WAIT_SECONDS = 20

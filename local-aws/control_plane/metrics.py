@@ -14,7 +14,7 @@ from .patching import Function, Json, service, wrap
 EXTRACTED = (
     *("Probes", "TopicsDropping", "Deliveries", "ProducersRefused"),
     *("ConsumersStalled", "ConsumersWithDeadLetters", "ConsumersWithNewDeadLetters"),
-    *("TakedownsMissing", "RefusedKills", "NewRefusedKills", "Held"),
+    *("TakedownsMissing", "NewTakedownsMissing", "RefusedKills", "NewRefusedKills", "Held"),
 )
 
 

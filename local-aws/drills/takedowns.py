@@ -90,6 +90,7 @@ def lost_takedowns(desk: Desk) -> None:
     desk.reject_one()
     desk.operate("dead-letter-deletions", {"until": rfc3339(time.time() + 5)})
     check(moves_alarm(desk.stack, "takedown-missing") > others, "the alarm's metric is flat")
+    check(moves_alarm(desk.stack, "new-takedown-missing") > 0, "it does not count as new")
     check(desk.missing() == {"deleted": "deleted"}, f"status names {desk.missing()}")
     desk.operate("replays", {"latest": True, "story_ids": ["deleted"]})
     desk.expect("deleted", story_type="KILLED", headline=f"{SPORT} 2")

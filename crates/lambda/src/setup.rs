@@ -5,6 +5,7 @@
 //! the function also responds when it fails.
 //! <https://docs.aws.amazon.com/AWSCloudFormation/latest/UserGuide/crpg-ref-requesttypes.html>
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -36,6 +37,8 @@ const NEW_DEAD_LETTER: Duration = Duration::from_secs(600);
 /// How long a refused kill (a refused message that should have withdrawn a story) counts as new for
 /// its alarm. That is one sweep more than for a dead letter, because its log line may arrive late.
 const NEW_REFUSED_KILL: Duration = Duration::from_secs(900);
+/// The round reports a takedown that waits after 15 minutes, and then three sweeps count it as new.
+const NEW_MISSING_TAKEDOWN: Duration = Duration::from_mins(30);
 /// After this time, the round of takedowns begins no further page.
 const TAKEDOWN_ROUND: Duration = Duration::from_secs(30);
 /// The work for a custom resource stops this long before the Lambda timeout, which leaves time to
@@ -193,15 +196,25 @@ impl Setup {
     /// Takes the round of takedowns, and writes a log line and a metric for each consumer that lacks some.
     async fn follow_takedowns(&self) -> Result<(), StoreError> {
         let followed = self.bus.follow_takedowns(TAKEDOWN_ROUND).await;
-        for ((workspace, consumer), count) in self.bus.count_missing_takedowns().await? {
+        let (now, mut counts) = (self.clock.now(), BTreeMap::<_, usize>::new());
+        for entry in self.bus.open_takedowns(None, &[]).await? {
+            for (consumer, _, since) in entry.reported() {
+                *counts
+                    .entry((entry.story.workspace.clone(), consumer.clone()))
+                    .or_default() += 1;
+                if since.until(now) < NEW_MISSING_TAKEDOWN {
+                    self.meter.count("NewTakedownsMissing", 1);
+                }
+            }
+        }
+        for ((workspace, consumer), count) in counts {
             tracing::error!(
                 %workspace,
                 %consumer,
                 count,
                 "a consumer may still show stories that were taken down; `storybus status` names them"
             );
-            self.meter
-                .count("TakedownsMissing", usize::try_from(count).unwrap_or(usize::MAX));
+            self.meter.count("TakedownsMissing", count);
         }
         followed
     }

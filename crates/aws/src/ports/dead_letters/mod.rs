@@ -142,7 +142,7 @@ impl DynamoDeadLetters {
             message_id: letter.message_id,
             redelivery: letter.redelivery.clone(),
             after: letter.enqueued_at,
-            by: letter.enqueued_at,
+            by: self.clock.now(),
         };
         let unique = format!("{}/{}", letter.sqs_message_id, self.clock.now().0);
         let (stories, takedowns) = (self.aws.stories(), self.aws.takedowns());
