@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use storybus_core::domain::archived::{Head, Position};
+use storybus_core::domain::blank_takedown::is_blank_takedown;
 use storybus_core::domain::connection::{Connection, Workspace};
 use storybus_core::domain::envelope::read_takedown;
 use storybus_core::domain::record::{Record, RecordKey, RecordState};
@@ -324,6 +325,8 @@ impl Reader {
         let is_seen = trace.is_some_and(|trace| !trace.deliveries.is_empty());
         let routed = head.map(|head| match !is_seen && kill_recipients.contains(&consumer.id) {
             true => (head, Some(true)),
+            // No filter decides on a blank takedown, so only a queue can tell who has had it.
+            false if !is_seen && is_blank_takedown(&head.attributes) => (head, None),
             false => (head, consumer.took(head, settles_in)),
         });
         trace_for(consumer, trace, routed, now, left_as)
