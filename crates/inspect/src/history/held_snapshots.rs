@@ -63,7 +63,9 @@ fn note_takedown(holder: &mut StoryHolder, entry: Option<&OpenTakedown>, sees_wa
         }
         None => return,
     };
-    holder.sequence_number.take_if(|_| state != SnapshotStatus::Behind);
+    holder
+        .sequence_number
+        .take_if(|_| state != SnapshotStatus::Behind);
     (holder.state, holder.reason, holder.excluded_by) = (state, Some(reason), None);
 }
 

@@ -165,7 +165,8 @@ impl DueMessage {
                 detail_of_doubt(&self.last, request.memory, is_abandoned),
             ));
         }
-        // A command does not give up a message that is only ahead of its own. That is for a running relay to do.
+        // `send` also claims the earlier messages of its groups. It leaves it to a relay to park one of those
+        // because it keeps ending its process.
         let is_selected = step.selection.is_none_or(|selected| selected.contains(&self.id));
         let ends_relays = is_selected
             && is_abandoned

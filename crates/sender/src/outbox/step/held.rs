@@ -18,7 +18,8 @@ pub(crate) const UNTIL_RELEASED: i64 = i64::MAX;
 /// The delay of a held message. Added to any time, it gives [`UNTIL_RELEASED`].
 pub(crate) const WHILE_HELD: Duration = Duration::MAX;
 
-/// This condition says whether the original `o` still holds messages. A document that was built twice is no original.
+/// This condition says whether the original `o` still holds messages. One that was parked because another key has
+/// its document number does not: it is a second copy, which the partner has not had.
 pub(super) const HOLDS: &str = "(o.state || '' = 'pending'
     OR o.state || '' = 'parked' AND COALESCE(o.last_rule, '') <> 'edi.reference_reused')";
 

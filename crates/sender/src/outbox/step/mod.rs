@@ -24,7 +24,7 @@
 //! | fence | `fence` | a number that each claim, and each write of anyone but the claim's owner, raises. A result with an older number is ignored |
 //! | in doubt | `unsure_since` | an attempt may have arrived. The claim sets it before any request, and only a result or an operator takes it back |
 //! | round | `round_attempts`, `rounds_since` | some quick attempts. A longer pause follows each round, until the patience is over |
-//! | held | `due_at` | a correction that waits for its original, outside of any group (`held`) |
+//! | held | `due_at` | a correction that waits for its original, whatever the groups of the two (`held`) |
 //!
 //! # After a failure
 //!
@@ -310,10 +310,13 @@ pub(crate) async fn step(
 
     let receipts = settle(conn, step, now, &mut outcome).await?;
 
-    let check = watches.failover.mark(conn, check, false).await?;
+    // Only an operator can say that the database was restored without a sign.
+    let is_restored = false;
+    let check = watches.failover.mark(conn, check, is_restored).await?;
     outcome.put_in_doubt = check.marked;
     outcome.has_more_work = !check.is_complete();
     // This is noted before the commit, whose answer may be lost.
+    // Each process must recover after a failover, even if another has already marked the messages.
     if check.is_new_to_process {
         watches.recovery = RecoveryProgress::AwaitsMarking;
     }
@@ -337,6 +340,7 @@ pub(crate) async fn step(
 
     // The relay remembers only what is committed.
     for (_, StoredReceipt { target, receipt }) in receipts {
+        // The target now answers for another workspace, of whose restores the relay knows nothing.
         if let Some(workspace) = &receipt.other_workspace {
             watches
                 .known_restores

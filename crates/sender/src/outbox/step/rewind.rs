@@ -25,7 +25,9 @@ const PENDING: &str = "state = 'pending' AND due_at > $1 AND due_at < 9223372036
     AND (last_attempt_at > $1 OR rounds_since IS NULL)";
 
 /// This condition holds for a message that was parked after `$1` because its time seemed to be over. The relay judges it
-/// again. The partner's memory needs a wider margin: it may be the present time that is wrong.
+/// again. The first branch is a message that its partner may have forgotten. It must have been parked over a day
+/// ahead, because sending it wrongly could deliver it twice, and it may be the present time that is wrong. The second is a
+/// passing failure that has used up the patience. Its pattern leaves out the rules of AS2 and AS4, which are verdicts.
 const PARKED: &str = "state = 'parked' AND finished_at > $1 AND enqueued_at <= $1 AND CASE
     WHEN last_rule = $2 THEN finished_at > $1 + 86400000 AND last_attempt_at <= $1
     ELSE last_outcome IN ('network_error', 'token_error')
@@ -42,7 +44,7 @@ static FIND: LazyLock<Sql> = LazyLock::new(|| {
 });
 
 /// Corrects the rows at the time `$3`. A lease and the wait for a receipt keep their length, and every other message is
-/// due at once.
+/// due at once. A pending row that was `accepted` awaits its receipt, and one without `rounds_since` is new or resent.
 static REWIND: LazyLock<Sql> = LazyLock::new(|| {
     let ids = within_byte_limit(&format!(
         "SELECT id FROM sender_log WHERE {PENDING} UNION ALL SELECT id FROM sender_log WHERE {PARKED} LIMIT {AT_ONCE}"
