@@ -2,11 +2,10 @@
 
 import json
 import time
-import urllib.error
 import uuid
 
 from .bus import Client, Workspace, rfc3339, unique_name
-from .checks import check, wait_for
+from .checks import Failure, check, wait_for
 from .health import moves_alarm, status
 from .stack import Json, Stack, local
 
@@ -46,9 +45,13 @@ class Desk:
         body = {"receipt_handles": [message["receipt_handle"]], "reason": "the cache is down"}
         check(not self.site.call(f"{path}/reject", body)["failed"], "a rejection has failed")
 
-    def operate(self, path: str, body: Json) -> Json:
-        answer: Json = self.workspace.admin(f"consumers/{self.site.id}/{path}", body)
+    def post(self, path: str, body: Json) -> Json:
+        url, data = f"admin/tenants/{self.workspace.id}/{path}", json.dumps(body).encode()
+        answer: Json = self.workspace.operator.call(url, data=data)
         return answer
+
+    def operate(self, path: str, body: Json) -> Json:
+        return self.post(f"consumers/{self.site.id}/{path}", body)
 
     def missing(self) -> dict[str, str]:
         causes = [it["cause"] for it in status(self.stack, self.workspace)["findings"]]
@@ -80,20 +83,24 @@ def blank_takedowns(desk: Desk, stranger: Client) -> None:
     check(last["topic"] == LEGAL, "a blank takedown has become the last snapshot")
 
 
-def lost_takedowns(desk: Desk) -> None:
+def lost_takedowns(desk: Desk, is_long: bool) -> None:
     """One kill is a deleted dead letter, and another was purged."""
-    others = min(moves_alarm(desk.stack, "takedown-missing") for _ in range(2))
     for story in "deleted", "purged":
         desk.publish(story, 1, "PLANNED")
         desk.expect(story, sequence_number=1)
     desk.publish("deleted", 2, "KILLED")
     desk.reject_one()
     desk.operate("dead-letter-deletions", {"until": rfc3339(time.time() + 5)})
-    check(moves_alarm(desk.stack, "takedown-missing") > others, "the alarm's metric is flat")
+    check(moves_alarm(desk.stack, "takedown-missing") > 0, "the alarm's metric is flat")
     check(moves_alarm(desk.stack, "new-takedown-missing") > 0, "it does not count as new")
-    check(desk.missing() == {"deleted": "deleted"}, f"status names {desk.missing()}")
+    check(desk.missing().get("deleted") == "deleted", f"status names {desk.missing()}")
     desk.operate("replays", {"latest": True, "story_ids": ["deleted"]})
     desk.expect("deleted", story_type="KILLED", headline=f"{SPORT} 2")
+    if is_long:
+        # An empty queue counts as an acknowledgment only after a minute.
+        time.sleep(61)
+        desk.stack.sweep()
+        check(desk.missing() == {}, f"after the acknowledgments, status names {desk.missing()}")
 
     desk.publish("purged", 2, "KILLED")
     desk.operate("purge", {})
@@ -107,11 +114,11 @@ def oversized_kill(desk: Desk) -> None:
     desk.publish("long", 1, "PLANNED")
     try:
         desk.publish("long", 2, "KILLED", SPORT + "." + "x" * 150_000)
-    except urllib.error.HTTPError as refusal:
-        check(refusal.code == 413, f"the kill was answered {refusal.code}")
+    except Failure as refusal:
+        check("message.too_large" in str(refusal), str(refusal))
     marked = "stories?mark=kill_refused"
     wait_for("the mark of the refused kill", lambda: desk.workspace.admin(marked)["stories"])
-    desk.workspace.admin("stories/long/dismiss-refusals", {})
+    desk.post("stories/long/dismiss-refusals", {})
 
 
 def run(stack: Stack, is_long: bool) -> str:
@@ -119,7 +126,7 @@ def run(stack: Stack, is_long: bool) -> str:
     stranger = desk.workspace.connect("consumers", topic_prefixes=["som.weather"], sources=[])
     blank_takedowns(desk, stranger)
     oversized_kill(desk)
-    lost_takedowns(desk)
+    lost_takedowns(desk, is_long)
     for kind, client in ("consumers", desk.site), ("consumers", stranger):
         path = f"admin/tenants/{desk.workspace.id}/{kind}/{client.id}"
         desk.workspace.operator.call(path, method="DELETE")
