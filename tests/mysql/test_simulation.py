@@ -37,6 +37,7 @@ STEPS = {
 FAULTS = ["lost outbox", "restored outbox", "failover"]
 STORIES = 30
 FILE = 500_000
+MOST_FILES = 14
 # The bytes that a transaction may log, and those that a statement can read in time.
 LIMITS = [(None, None), (5 * FILE, None), (None, 3 * FILE), (9 * FILE, 2 * FILE)]
 # The test's own statements may have any size.
@@ -95,7 +96,7 @@ class PostgresOutbox:
         self.vendor.operate("restored", "--yes")
 
 
-def edit(vendor, dice, ending):
+def edit(vendor, dice, ending, file_ids):
     """Returns the keys that it has committed: TARGET.STORY.NUMBER, and a letter for a refusal."""
     committed = []
     with vendor.connect(init_command="SET innodb_lock_wait_timeout = 30") as db, db.cursor() as sql:
@@ -109,24 +110,23 @@ def edit(vendor, dice, ending):
                 f"{target}.{story}.{number}.{'undone' if is_undone else dice.choice('aaaaaaaaar')}"
             )
             sql.execute(f"UPDATE stories SET number = {number} WHERE id = {story}")
-            payload = b"x" * FILE if dice.random() < 0.02 else b"{}"
-            sql.execute(INSERT, (target, key, story, payload))
+            is_file = len(file_ids) < MOST_FILES and dice.random() < 0.05
+            sql.execute(INSERT, (target, key, story, b"x" * FILE if is_file else b"{}"))
+            file_ids |= {sql.lastrowid} if is_file else set()
             ending.wait(dice.choice([0, 0, 0, 0, 0.05, 0.6]))
             db.rollback() if is_undone else db.commit()
             committed += [] if is_undone else [key]
     return committed
 
 
-def slow_disk(vendor, most):
+def slow_disk(file_ids, most):
     """Whether a query reads too many payloads to be answered in time. A cut stands for the wait."""
 
     def is_too_slow(query):
         ids = re.findall(r"\bid IN \(([\d,]+)\)", query)
         if not most or not ids or not re.search("payload|UPDATE|DELETE", query):
             return False
-        select = "SELECT SUM(LENGTH(payload)) FROM storybus_outgoing"
-        [(size,)] = vendor.sql(f"{select} WHERE id IN ({','.join(ids)})")
-        return (size or 0) > most
+        return FILE * sum(int(it) in file_ids for it in ",".join(ids).split(",")) > most
 
     return is_too_slow
 
@@ -204,11 +204,10 @@ def test_each_committed_row_arrives_once_and_in_order(request, tmp_path, seed):
             server = stack.enter_context(mysql(*log, f"--max-binlog-cache-size={most_logged}"))
         else:
             server = request.getfixturevalue("server")
-        vendor = stack.enter_context(vendor_on(server, tmp_path))
-        simulate(vendor, seed, slow_disk(vendor, most_read))
+        simulate(stack.enter_context(vendor_on(server, tmp_path)), seed, most_read)
 
 
-def simulate(vendor, seed, is_too_slow):
+def simulate(vendor, seed, most_read):
     dice, began = random.Random(seed), time.strftime("%Y-%m-%d %H:%M:%S")
     # Each third run has only kills, which must put no message in doubt that was not being sent.
     faults = dice.sample(FAULTS, dice.randint(2, 3)) if seed % 3 else []
@@ -217,9 +216,11 @@ def simulate(vendor, seed, is_too_slow):
     vendor.partner.respond = lambda key: 402 if key.endswith(".r") else 200
     vendor.sql("CREATE TABLE stories (id INT PRIMARY KEY, number INT)")
     vendor.sql(f"INSERT INTO stories VALUES {','.join(f'({it}, 0)' for it in range(STORIES))}")
-    files = [f"forgetful.files.{number}.a" for number in range(dice.randint(6, 12))]
+    files = [f"forgetful.files.{number}.a" for number in range(dice.randint(6, 10))]
     for key in files:
         vendor.insert(key, group="files", payload=b"x" * FILE)
+    file_ids = {row for (row,) in vendor.sql("SELECT id FROM storybus_outgoing")}
+    is_too_slow = slow_disk(file_ids, most_read)
     ending, happened, causes = threading.Event(), set(), set()
     with contextlib.ExitStack() as stack:
         is_sqlite = seed % 2 == 0
@@ -229,7 +230,8 @@ def simulate(vendor, seed, is_too_slow):
         threads = stack.enter_context(ThreadPoolExecutor())
         stack.callback(ending.set)
         editors = [
-            threads.submit(edit, vendor, random.Random(dice.random()), ending) for _ in range(3)
+            threads.submit(edit, vendor, random.Random(dice.random()), ending, file_ids)
+            for _ in range(3)
         ]
         first, *others = STEPS
         for step in [first, *dice.sample(others, len(others))]:
