@@ -11,7 +11,7 @@ use crate::domain::connection::Rate;
 use crate::domain::networks::Networks;
 use crate::domain::record::Token;
 use crate::domain::time::Millis;
-use crate::ops::jobs::MetStories;
+use crate::ops::met_stories::MetStories;
 use crate::ops::token_cache::TokenCache;
 use crate::ports::{
     BusEvent, BusObserver, Clock, Endpoints, EngineStores, Random, Rates, SecretHasher, SigningKeys,

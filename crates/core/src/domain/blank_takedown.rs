@@ -9,10 +9,8 @@ use storybus_protocol::StoryType;
 use storybus_protocol::id::{CorrelationId, MessageId};
 
 use super::bare_snapshot::BareSnapshot;
-use super::message::Attributes;
+use super::message::{Attributes, BLANK_TAKEDOWN_PRODUCER};
 
-/// The `producer_id` of every blank takedown.
-pub const PRODUCER: &str = "p-storybus-takedown";
 /// So many bytes of its id depend only on the story's head.
 const BYTES_OF_HEAD: usize = 10;
 
@@ -36,7 +34,7 @@ pub struct BlankTakedown {
 /// What tells a blank takedown from the bus's other snapshots.
 pub(crate) fn bare_snapshot(story_type: StoryType) -> BareSnapshot {
     BareSnapshot {
-        producer: PRODUCER,
+        producer: BLANK_TAKEDOWN_PRODUCER,
         story_type,
         slug: "WITHDRAWN",
         headline: "Withdrawn",
@@ -45,7 +43,7 @@ pub(crate) fn bare_snapshot(story_type: StoryType) -> BareSnapshot {
 
 /// The id of the blank takedown that is made from this head, under this topic and source.
 pub(crate) fn blank_takedown_id(head: MessageId, topic: &str, source: &str) -> MessageId {
-    let of_head = Sha256::new_with_prefix(PRODUCER).chain_update(head.as_bytes());
+    let of_head = Sha256::new_with_prefix(BLANK_TAKEDOWN_PRODUCER).chain_update(head.as_bytes());
     let of_route = of_head.clone().chain_update(topic).chain_update([0]);
     let mut id = [0; 16];
     id.copy_from_slice(&of_route.chain_update(source).finalize()[..16]);
@@ -65,5 +63,5 @@ pub fn is_made_from(blank: MessageId, head: MessageId) -> bool {
 /// Whether a message is a blank takedown.
 #[must_use]
 pub fn is_blank_takedown(attributes: &Attributes) -> bool {
-    attributes.producer_id.as_str() == PRODUCER
+    attributes.producer_id.as_str() == BLANK_TAKEDOWN_PRODUCER
 }

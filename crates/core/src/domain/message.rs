@@ -9,10 +9,12 @@ use storybus_json::{Document, Value};
 use storybus_protocol::id::{ConnectionId, CorrelationId, MessageId, WorkspaceId};
 use storybus_som::Family;
 
-use super::blank_takedown::is_blank_takedown;
 use super::record::{Token, story_digest};
 use super::time::Millis;
 use super::trace_context::{TRACEPARENT, TRACESTATE, TraceContext};
+
+/// The `producer_id` of every blank takedown.
+pub const BLANK_TAKEDOWN_PRODUCER: &str = "p-storybus-takedown";
 
 /// The largest body, in bytes.
 pub const MAX_BODY: usize = 240_000;
@@ -86,7 +88,8 @@ impl Attributes {
     /// Whether the message is one of its story's snapshots. A blank takedown only has the form of one.
     #[must_use]
     pub fn is_snapshot(&self) -> bool {
-        self.family.as_deref() == Some(Family::StoryContext.name()) && !is_blank_takedown(self)
+        self.family.as_deref() == Some(Family::StoryContext.name())
+            && self.producer_id.as_str() != BLANK_TAKEDOWN_PRODUCER
     }
 
     /// Names and values, in a fixed order.

@@ -15,6 +15,7 @@ pub mod lookup;
 mod losses;
 mod memo_kinds;
 pub mod message_state;
+pub(crate) mod met_stories;
 mod newest_snapshots;
 mod outdated_letters;
 pub mod publish;

@@ -24,6 +24,7 @@ mod difference;
 mod digests;
 mod judge;
 mod routes;
+mod routing;
 mod snapshot;
 mod state;
 mod title;

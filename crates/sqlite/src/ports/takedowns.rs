@@ -24,28 +24,11 @@ use crate::inner::Inner;
 use crate::ports::archive::SqliteArchive;
 use crate::ports::topic::log_message;
 use crate::rows::{self, Rows as _};
-use crate::write::log::change::Key;
 use crate::write::tx::Tx;
 use crate::write::writer::State;
 
 const COLUMNS: &str = "SELECT workspace_number.workspace, story, version, unexamined, progress
     FROM takedown CROSS JOIN workspace_number ON number = takedown.workspace";
-
-/// What RECORD writes into an entry.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Opening {
-    pub(crate) version: Token,
-    /// An [`Unexamined::code`].
-    pub(crate) unexamined: i64,
-}
-
-/// Opens an entry, and keeps its progress.
-pub(crate) fn open(tx: &Tx<'_>, (workspace, story): Key, opening: Opening) -> Result<(), Failure> {
-    let sql = "INSERT INTO takedown (workspace, story, version, unexamined) VALUES (?1, ?2, ?3, ?4)
-               ON CONFLICT DO UPDATE SET version = ?3, unexamined = max(unexamined, ?4)";
-    tx.execute(sql, (workspace, story, opening.version.0, opening.unexamined))
-        .map(drop)
-}
 
 /// [`Takedowns`] on SQLite.
 #[derive(Clone)]

@@ -13,9 +13,8 @@ use crate::ports::archive::append::append;
 use crate::ports::archive::limits::ArchiveLimits;
 use crate::ports::ledger::record::{self, RecordRow};
 use crate::ports::queues::row::{self, DeadRow};
-use crate::ports::takedowns;
 use crate::write::batch::Batch;
-use crate::write::log::change::Message;
+use crate::write::log::change::{Key, Message, Opening};
 use crate::write::log::mark;
 use crate::write::tx::Tx;
 
@@ -26,7 +25,7 @@ pub(crate) fn apply(tx: &mut Tx<'_>, batch: &Batch, limits: ArchiveLimits) -> Re
     records(tx, batch)?;
     stories(tx, batch)?;
     for (key, opening) in &batch.takedowns {
-        takedowns::open(tx, *key, *opening)?;
+        open_takedown(tx, *key, *opening)?;
     }
     let mut workspaces: BTreeMap<i64, Vec<&Message>> = BTreeMap::new();
     for message in &batch.messages {
@@ -177,4 +176,12 @@ fn queues(tx: &mut Tx<'_>, batch: &Batch) -> Result<(), Failure> {
         tx.count(*queue, *change);
     }
     Ok(())
+}
+
+/// Opens an entry of the list of takedowns, and keeps its progress.
+fn open_takedown(tx: &Tx<'_>, (workspace, story): Key, opening: Opening) -> Result<(), Failure> {
+    let sql = "INSERT INTO takedown (workspace, story, version, unexamined) VALUES (?1, ?2, ?3, ?4)
+               ON CONFLICT DO UPDATE SET version = ?3, unexamined = max(unexamined, ?4)";
+    tx.execute(sql, (workspace, story, opening.version.0, opening.unexamined))
+        .map(drop)
 }

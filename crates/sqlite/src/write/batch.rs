@@ -9,8 +9,7 @@ use storybus_core::domain::time::Millis;
 use crate::ports::ledger::record::RecordRow;
 use crate::ports::ledger::story::StoryRow;
 use crate::ports::queues::row::{AttemptRow, Counters, DeadRow, Place, QueueRow};
-use crate::ports::takedowns::Opening;
-use crate::write::log::change::{Change, Key, Message};
+use crate::write::log::change::{Change, Key, Message, Opening};
 
 /// What a row of a queue weighs, in bytes of the log. It bounds how long a batch with many consumers takes to apply.
 const ROW_WEIGHT: u64 = 128;

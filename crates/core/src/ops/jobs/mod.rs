@@ -13,7 +13,6 @@ mod last_phase;
 mod latest;
 mod listing;
 mod manage;
-mod met_stories;
 mod needed;
 mod preview;
 mod progress;
@@ -41,7 +40,6 @@ use crate::ports::ledger::Written;
 use crate::ports::{BusEvent, StoreError};
 
 pub use listing::{ArchivePage, check_listing};
-pub(crate) use met_stories::MetStories;
 pub use preview::ReplayPreview;
 pub use progress::{StepFailed, Stepped};
 pub use redrive::{DeadLetterSelection, MAX_MESSAGE_IDS, check_redrive};

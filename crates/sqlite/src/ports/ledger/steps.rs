@@ -12,8 +12,7 @@ use storybus_protocol::id::{MessageId, WorkspaceId};
 use super::record::{REMOVED, RecordRow};
 use super::story::{self, EncodedMove, StoryRow};
 use crate::error::Failure;
-use crate::ports::takedowns::Opening;
-use crate::write::log::change::{Change, Key};
+use crate::write::log::change::{Change, Key, Opening};
 use crate::write::writer::State;
 
 /// A workspace without a number has no rows.

@@ -7,18 +7,25 @@ use std::sync::Arc;
 use bytes::Bytes;
 use storybus_core::domain::archived::{Archived, Head};
 use storybus_core::domain::message::{About, Attributes};
-use storybus_core::domain::record::{Record, RecordState};
+use storybus_core::domain::record::{Record, RecordState, Token};
 use storybus_core::domain::time::Millis;
 
 use super::codec::{Codec, converted, fields};
 use crate::ports::ledger::record::{self, RecordRow};
 use crate::ports::ledger::story::StoryRow;
 use crate::ports::queues::row::{AttemptRow, DeadRow, Group, Place, QueueRow, RowState};
-use crate::ports::takedowns::Opening;
 use crate::{context, rows};
 
 /// A workspace's number, and a message id or the digest of a story.
 pub(crate) type Key = (i64, [u8; 16]);
+
+/// What RECORD writes into an entry of the list of takedowns.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Opening {
+    pub(crate) version: Token,
+    /// The code of an `Unexamined`.
+    pub(crate) unexamined: i64,
+}
 
 /// A published message.
 #[derive(Debug)]

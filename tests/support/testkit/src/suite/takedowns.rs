@@ -12,7 +12,6 @@ use storybus_protocol::id::WorkspaceId;
 
 use super::sample;
 use super::world::World;
-use crate::simulation::Message;
 
 super::behaviours![
     takedowns:
@@ -28,12 +27,25 @@ async fn publish(
     (story, number): (u64, u64),
     story_type: &str,
 ) -> StoryKey {
-    let message = Message::snapshot_of(story, story * 10 + number);
-    let body = std::str::from_utf8(&message.body)
-        .unwrap()
-        .replace("PLANNED", story_type);
+    let envelope = serde_json::json!({
+        "som_version": "1.0.0",
+        "message_id": sample::message_id(story * 10 + number),
+        "correlation_id": sample::correlation_id(story),
+        "message_type": "story.context",
+        "timestamp": "2026-09-11T16:41:00Z",
+        "originating_system": {"system_id": "ncs", "system_type": "ncs"},
+        "topic": "som.x",
+        "payload": {
+            "story_id": format!("s{story}"),
+            "slug": "S",
+            "headline": "h",
+            "story_type": story_type,
+            "sequence_number": number,
+            "updated_at": "2026-09-11T16:41:00Z",
+        },
+    });
     let request = PublishRequest {
-        body: bytes::Bytes::from(body).into(),
+        body: bytes::Bytes::from(envelope.to_string()).into(),
         idempotency_key: None,
         trace: None,
         known_restore: None,

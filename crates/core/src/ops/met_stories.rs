@@ -1,4 +1,4 @@
-//! Carries the stories that [a second reading](super::second_reading) has met from one step to the next.
+//! Carries the stories that a replay's second reading has met from one step to the next.
 //!
 //! They are too many to store with the job. A runner that lacks them, as after a restart, asks the archive
 //! about each story instead, which is several times slower.
@@ -15,7 +15,7 @@ const MAX_JOBS: usize = 4;
 const MAX_STORIES: usize = 500_000;
 
 /// Digests of stories.
-pub(super) type Met = BTreeSet<[u8; 16]>;
+pub(crate) type Met = BTreeSet<[u8; 16]>;
 
 /// For some jobs, the stories of all messages from a position on.
 #[derive(Default)]
@@ -23,7 +23,7 @@ pub(crate) struct MetStories(Mutex<VecDeque<(JobId, Position, Met)>>);
 
 impl MetStories {
     /// Takes a job's stories, if its last step has ended at this position.
-    pub(super) fn take(&self, job: &JobId, position: &Position) -> Option<Met> {
+    pub(crate) fn take(&self, job: &JobId, position: &Position) -> Option<Met> {
         let mut jobs = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let place = jobs.iter().position(|(id, ..)| id == job)?;
         jobs.remove(place)
@@ -31,7 +31,7 @@ impl MetStories {
             .map(|(.., met)| met)
     }
 
-    pub(super) fn keep(&self, job: &JobId, position: &Position, met: Met) {
+    pub(crate) fn keep(&self, job: &JobId, position: &Position, met: Met) {
         let mut jobs = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if met.len() <= MAX_STORIES {
             jobs.truncate(MAX_JOBS - 1);
