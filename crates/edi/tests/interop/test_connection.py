@@ -287,7 +287,7 @@ def test_answers_are_kept_and_a_refusal_after_a_doubt_parks(hub, api, request, d
     assert [it.get("status") for it in hub.show("many")["evidence"]] == [None, *[503] * 8, 201]
 
 
-def test_an_earlier_outbox_waits_for_its_migration_and_its_roles_get_the_new_tables(hub, api, postgres):
+def test_an_earlier_outbox_waits_for_its_migration_and_its_roles_get_new_tables(hub, api, postgres):
     rest(hub, api, memory="24h")
     hub.outbox, role = postgres, postgres.rpartition("/")[2]
     hub.insert({1: b"{}"})
