@@ -168,7 +168,7 @@ fn an_interrupted_snapshot_does_not_outdate_the_last_published_one() {
     world.finish_jobs();
     let redriven = world.settle_all(&room, &room.consumer, None);
     // The interrupted snapshot is a kill, so the job ends with a blank takedown.
-    assert_eq!((redriven.len(), id(&redriven[0])), (2, newest));
+    assert_eq!((redriven.len(), id(&redriven[0])), (2, newest.as_str()));
 }
 
 fn stories_with(mark: &str, world: &World, room: &Room) -> Vec<Value> {

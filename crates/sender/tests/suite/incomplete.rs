@@ -24,7 +24,7 @@ on_both! {
     async fn it_creates_them_if_its_role_may(db) {
         for (number, earlier) in EARLIER.into_iter().enumerate() {
             db.caller().await.run(earlier).await;
-            let sent = send(&db, &db.outbox, &number.to_string()).await.unwrap();
+            let sent = send(&db, &db.outbox, &number.to_string()).await.expect("a send");
             assert_eq!(sent[0].fate, Fate::Delivered, "{earlier}");
             assert_eq!(db.outbox.missing_parts().await, Ok(Vec::new()), "{earlier}");
         }

@@ -47,6 +47,7 @@ async fn a_relay_places_them_in_parts() {
     let (partner, recorder) = (Partner::new(), Recorder::new());
     let relay = db.relay(&partner, &recorder).until_empty();
     // `while_time_passes` needs the write lock, which these rows keep for too long on a busy machine.
+    #[expect(clippy::disallowed_methods, reason = "real time drives the fake clock")]
     let time_passes = async {
         loop {
             tokio::time::sleep(Duration::from_millis(5)).await;

@@ -52,7 +52,7 @@ on_both! {
         let table = if db.is_postgres() { " ON sender_log" } else { "" };
         db.caller().await.run(&format!("DROP TRIGGER sender_log_correlate{table}")).await;
         assert_eq!(insert(&db, "bus", "NULL", &envelope()).await, "none");
-        db.outbox.migrate().await.unwrap();
+        db.outbox.migrate().await.expect("a migration");
         assert_eq!(insert(&db, "bus", "NULL", &envelope()).await, STORY.to_lowercase());
     }
 }

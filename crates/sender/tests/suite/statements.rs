@@ -54,10 +54,11 @@ on_both! {
             (r#"SELECT $1 AS a$b, 'it''s -- /* $$' AS "-- $$", 1 - -1 WHERE 'a' LIKE'a'"#, None),
         ] {
             let result = session.conn().rows(&Sql::new(text), &[Arg::Text("a")]).await;
-            match (result, refusal) {
-                (Ok(rows), None) => assert_eq!(rows[0].text(0).expect("a text"), "a"),
-                (Err(error), Some(what)) => assert!(error.to_string().contains(what), "{error}"),
-                (result, _) => panic!("{text}: {:?}", result.err()),
+            if let Some(what) = refusal {
+                let error = result.err().expect(text);
+                assert!(error.to_string().contains(what), "{error}");
+            } else {
+                assert_eq!(result.expect(text)[0].text(0).expect("a text"), "a");
             }
         }
     }
