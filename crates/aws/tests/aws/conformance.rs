@@ -42,7 +42,7 @@ fn the_skipped_behaviours_are_counted() {
         ("Forward", 1),
         ("Purges", 1),
         ("Reopen", 20),
-        ("Time", 79),
+        ("Time", 80),
         ("Traces", 10),
         ("Turns", 1),
     ];

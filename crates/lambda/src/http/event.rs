@@ -15,7 +15,7 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use http::header::{CONTENT_LENGTH, HOST};
 use lambda_http::aws_lambda_events::apigw::ApiGatewayV2httpRequest;
-use storybus_api::{Body, max_body};
+use storybus_api::{Body, MAX_BODY, max_body};
 
 use super::uri;
 
@@ -62,9 +62,17 @@ fn take_body(event: &mut ApiGatewayV2httpRequest) -> Body {
     let declared: usize = declared
         .and_then(|length| length.trim().parse().ok())
         .unwrap_or(bytes.len());
-    if declared.max(bytes.len()) > max_body(event.raw_path.as_deref().unwrap_or_default()) {
+    let path = event.raw_path.as_deref().unwrap_or_default();
+    let is_altered = declared != bytes.len();
+    // A message is read beyond its limit only to find a kill in it, which an altered one cannot give.
+    let most = if is_altered && path.ends_with("/messages") {
+        MAX_BODY
+    } else {
+        max_body(path)
+    };
+    if declared.max(bytes.len()) > most {
         Body::TooLarge
-    } else if declared != bytes.len() {
+    } else if is_altered {
         Body::Altered
     } else {
         Body::Complete(Bytes::from(bytes))
