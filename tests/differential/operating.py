@@ -5,6 +5,7 @@ import time
 import urllib.parse
 
 import messages
+from run import GRANTS
 
 # What is fed from queues and logs may be behind by so long.
 ARCHIVED, NOTED, DIED = 60, 90, 60
@@ -214,6 +215,16 @@ def rights(w):
     w.later.append(after)
 
 
+def earlier_token(w, at, connection):
+    """Waits until both judge a token alike. On AWS, that of a deleted secret works while its grant is believed."""
+    workspace, is_producer, _ = at.removeprefix("/admin").partition("/producers/")
+    if is_producer:
+        call = "GET", f"{workspace}/messages/0199a1c4-0000-7000-8000-000000000000", None
+    else:
+        call = "POST", f"{at.removeprefix('/admin')}/ack", {"receipt_handles": ["h"]}
+    w.run.request("its earlier token", *call, connection.symbol, lag=GRANTS)
+
+
 def secrets(w):
     at, connection = a_connection(w)
     symbol = f"{connection.symbol}.{w.symbol('s')}"
@@ -229,6 +240,8 @@ def secrets(w):
             for side in (w.run.a, w.run.b):
                 if left in side.names:
                     side.names[f"{connection.symbol}.secret"] = side.names[left]
+        if connection.symbol in w.run.a.tokens:
+            earlier_token(w, at, connection)
         return
     connection.secrets.append(symbol)
     w.run.alike("a token by it", lambda side: side.token_request(f"<<{connection.symbol}>>", f"<<{symbol}.secret>>"))
