@@ -60,9 +60,11 @@ class Runbooks(unittest.TestCase):
         wait_for(name, lambda: alert.count(self.metrics()))
         return alert
 
-    def assert_ended_without_harm(self, alert):
+    def assert_ended_without_harm(self, alert, may_get_blank=False):
         room = self.room
         room.consume()
+        if may_get_blank:
+            room.handled[:] = [it for it in room.handled if it["slug"] != "WITHDRAWN"]
         wait_for(f"the end of {alert.name}", lambda: not alert.count(self.metrics()))
         if room.endpoint_status:
             wait_for("the pushes", lambda: all(it in room.handled for it in room.newest.values()))
@@ -168,7 +170,8 @@ class Runbooks(unittest.TestCase):
         return self.room.admin(f"messages/{kill}")["published_at"]
 
     def assert_taken_down(self, alert):
-        self.assert_ended_without_harm(alert)
+        # The bus sends a blank takedown before or after the replay, because the story was archived.
+        self.assert_ended_without_harm(alert, may_get_blank=True)
         types = [it["story_type"] for it in self.room.handled if it["story_id"] == STORY]
         self.assertEqual(types[:3], ["PLANNED", "KILLED", "ARCHIVED"])
 

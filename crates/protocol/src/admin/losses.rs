@@ -76,9 +76,7 @@ impl Takedowns {
             text += if are_all { ": " } else { ", such as " };
             text += &self.story_ids.join(", ");
         }
-        Some(
-            text + ". The consumer may go on showing such a story, and after the deletion no page warns of that.",
-        )
+        Some(text + ". The consumer may go on showing such a story.")
     }
 }
 
