@@ -33,6 +33,7 @@ class SharedStory:
     #: The ids of the takedowns that the bus has recorded, and the producers of refused ones.
     takedowns: set = dataclasses.field(default_factory=set)
     is_down_at_consumer: bool = False
+    has_rejected_takedown: bool = False
 
 
 def is_takedown(message):
@@ -145,6 +146,9 @@ class Takedowns:
         story.takedowns -= {producer, (story.interrupted or {}).get("message_id")}
         story.takedowns |= {message["message_id"]} if is_takedown(message) else set()
         story.published = message["payload"]
+        is_still_up = story.has_rejected_takedown and not story.is_down_at_consumer
+        if is_still_up and story.published["story_type"] == "ARCHIVED":
+            self.note("rejected takedowns of archived stories", story)
         story.interrupted = None
         story.is_refused = False
         return None
@@ -162,6 +166,7 @@ class Takedowns:
             verb = "reject" if self.dice.random() < rejection_rate else "ack"
             if verb == "reject":
                 body["reason"] = "the website has failed"
+                story.has_rejected_takedown |= is_takedown(message)
             else:
                 story.is_down_at_consumer |= is_takedown(message)
             self.note(f"{verb}s", story, message["payload"]["sequence_number"])
@@ -191,8 +196,6 @@ class Takedowns:
         for story in still_up:
             if not warnings[story.id]:
                 raise StoryFailed(story, f"the consumer shows {story.id}, and nothing says so")
-            if "dead letter" in warnings[story.id] and story.published["story_type"] == "ARCHIVED":
-                self.note("rejected takedowns of archived stories", story)
         self.require_exact_marks(warnings)
         for story in stories:
             if story in still_up or story.interrupted:
