@@ -102,6 +102,7 @@ def follow_story(terminal: Terminal, message: str) -> None:
     check(message in operate("message list", "--last", "1h"), "the message is not listed")
     operate("stories hand-over", STORY, "desk")
     operate("stories dismiss-refusals", STORY, "--yes")
+    operate("stories dismiss-takedowns", "web", "--yes")
     operate("stories reset", STORY, "--yes")
     operate("stories erase", STORY, "--yes", "--wait")
     operate("stories erasures")
