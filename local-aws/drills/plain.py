@@ -7,7 +7,7 @@ import time
 import urllib.error
 
 from .bus import Client, Workspace, rfc3339, unique_name
-from .checks import Failure, check, wait_for
+from .checks import check, wait_for
 from .desk import Desk
 from .restore import next_second
 from .stack import Json, Stack, local
@@ -80,11 +80,8 @@ def late_event(desk: Desk) -> None:
     desk.wait_for_archive()
     desk.shell.paste("storybus stories erase trial --yes --wait")
     del desk.newest["trial"]
-    try:
-        said = str(desk.publish("trial", "asset.note", {"story_id": "trial", "text": "A name"}))
-    except Failure as refusal:
-        said = str(refusal)
-    check("409" in said and "story.erased" in said, f"an erased story's event got {said}")
+    # The bus accepts it, so that it does not hold up its producer, and then drops it.
+    desk.publish("trial", "asset.note", {"story_id": "trial", "text": "A name"})
     other = desk.publish("ferry", "asset.note", {"story_id": "ferry"})
     desk.check_consumer(desk.note("trial", "Off air"), other)
     check("A name" not in str(desk.handled), "a consumer got an erased story's event")
