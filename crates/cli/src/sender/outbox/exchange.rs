@@ -1,4 +1,4 @@
-//! What was exchanged with an EDI partner for a message, as `show` and `evidence` print it.
+//! The data exchanged with an EDI partner for a message, as `show` and `evidence` print it.
 
 use serde_json::{Value, json};
 use storybus_edi::interchange::{Interchange, Reference};
