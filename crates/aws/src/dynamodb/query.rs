@@ -152,18 +152,17 @@ impl Aws {
     }
 
     /// Reads many items from the bus's main table, in the order of the keys, and leaves out missing
-    /// ones. All keys must have different partition keys.
+    /// ones. The keys must differ from each other.
     pub(crate) async fn items(&self, keys: Vec<Item>) -> Result<Vec<Item>, StoreError> {
         Ok(self.item_for_each(keys).await?.into_iter().flatten().collect())
     }
 
     /// Like [`items`](Self::items), but with `None` for a key that has no item.
     pub(crate) async fn item_for_each(&self, keys: Vec<Item>) -> Result<Vec<Option<Item>>, StoreError> {
-        let mut found: HashMap<String, Item> = HashMap::new();
-        for item in self.items_of(&self.config.table, &keys, None).await? {
-            found.insert(item.need_text("pk")?.to_owned(), item);
-        }
-        Ok(keys.iter().map(|key| found.remove(key.text("pk")?)).collect())
+        let primary_key = |item: &Item| ["pk", "sk"].map(|name| item.text(name).map(str::to_owned));
+        let items = self.items_of(&self.config.table, &keys, None).await?;
+        let mut found: HashMap<_, _> = items.into_iter().map(|it| (primary_key(&it), it)).collect();
+        Ok(keys.iter().map(|key| found.remove(&primary_key(key))).collect())
     }
 
     /// Reads many items from the given table, in no particular order. With a projection expression,

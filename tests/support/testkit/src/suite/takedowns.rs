@@ -18,6 +18,7 @@ super::behaviours![
     a_takedown_opens_an_entry_and_other_snapshots_do_not,
     a_write_is_lost_after_another_snapshot_which_keeps_the_progress,
     entries_are_listed_by_workspace_and_in_pages,
+    several_entries_are_read_and_written_at_once,
 ];
 
 /// Publishes the snapshot with this place in the story `s<story>`.
@@ -183,4 +184,23 @@ async fn entries_are_listed_by_workspace_and_in_pages(world: &mut World) {
         }
         assert_eq!(stories.len(), count, "{query:?}");
     }
+}
+
+async fn several_entries_are_read_and_written_at_once(world: &mut World) {
+    let workspace = world.workspace("w1").await;
+    let (mut stories, mut expected) = (Vec::new(), Vec::new());
+    for (story, story_type) in (1..).zip(["KILLED", "PLANNED", "SPIKED", "KILLED"]) {
+        let key = publish(world, &workspace, (story, 1), story_type).await;
+        expected.push(entry(world, &key).await);
+        stories.push(key);
+    }
+    let takedowns = world.ports().takedowns.clone();
+    let mut entries = takedowns.get(&stories).await.unwrap();
+    assert_eq!(entries, expected);
+
+    entries.retain_mut(|entry| entry.unexamined.take().is_some());
+    let written = takedowns.write(&entries, world.token()).await.unwrap();
+    assert_eq!(written, [Written::Done; 3]);
+    let absent = Vec::from_iter(stories.iter().cloned().map(OpenTakedown::absent));
+    assert_eq!(takedowns.get(&stories).await.unwrap(), absent);
 }
