@@ -158,6 +158,14 @@ impl Lacking {
         }
     }
 
+    /// The deliveries that the consumer must acknowledge. `None` if there are none, or if a finding names it.
+    pub(crate) fn awaited(&self) -> Option<&[TakedownDelivery]> {
+        match (&self.stage, self.reported) {
+            (Stage::Queued(queued), None) => Some(queued),
+            _ => None,
+        }
+    }
+
     /// Notes that a takedown is on its way again. A report lasts until the consumer has acknowledged one.
     pub(crate) fn try_again(&mut self, stage: Stage) {
         self.stage = stage;

@@ -238,10 +238,9 @@ impl Reader {
         let has_earlier = was_erased || index.has_earlier_snapshots || !is_archived_whole;
         let takedown = story.story.state.takedown();
         let entry = match takedown {
-            Some(_) => self.open_takedowns(Some(&key.workspace), &[key.digest]).await,
-            None => Ok(Vec::new()),
+            Some(_) => self.open_takedown_now(key).await.map_err(refused)?,
+            None => None,
         };
-        let entry = entry.map_err(refused)?.pop();
         let sees_waiting = self.ports().capabilities.sees_waiting;
         let held = audience.consumers.iter().enumerate().map(|(n, client)| {
             let own: Vec<_> = snapshots

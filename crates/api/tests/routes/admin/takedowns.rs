@@ -127,6 +127,25 @@ fn a_filtered_kill_arrives_blank_and_tells_nothing_else() {
 }
 
 #[test]
+fn a_consumer_is_current_as_soon_as_it_has_acknowledged_a_takedown_from_a_job() {
+    for topic in [SPORT, LEGAL] {
+        let (world, room) = sports_site();
+        world.accept(&room, &snapshot(1, 2, "KILLED", topic));
+        round(&world);
+        world.drain(&room);
+        round(&world);
+        let state = || {
+            let page = world.operate("GET", &room.of_tenant("story-status?story_id=story-1"), None);
+            page.json["consumers"][0]["state"].clone()
+        };
+        world.job(&room, "replays", json!({"message_ids": [snapshot(1, 1, "ACTIVE", SPORT)["message_id"]]}));
+        assert_eq!(state(), "behind", "{topic}");
+        world.drain(&room);
+        assert_eq!(state(), "current", "{topic}");
+    }
+}
+
+#[test]
 fn a_partner_learns_of_no_story_that_began_after_its_filter_was_narrowed() {
     let (world, room) = sports_site();
     change(&world, &room, json!({"topic_prefixes": ["som.story.weather"]}));

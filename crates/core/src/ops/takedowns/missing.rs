@@ -7,6 +7,7 @@ use storybus_protocol::admin::{MissingTakedown, TakedownDismissalMembers, Takedo
 use storybus_protocol::id::{ConnectionId, WorkspaceId};
 use storybus_protocol::rights::ControlQueue;
 
+use super::evidence::{DrainedUntil, Outcome};
 use super::standing::TakenDown;
 use super::{PAGE, change_entries};
 use crate::bus::Bus;
@@ -53,6 +54,30 @@ impl Bus {
                 return Ok(entries);
             }
         }
+    }
+
+    /// A story's entry, without the consumers that have acknowledged its takedown since the last round.
+    ///
+    /// # Errors
+    ///
+    /// The store has failed.
+    pub async fn open_takedown_now(&self, story: &StoryKey) -> Result<Option<OpenTakedown>, StoreError> {
+        let entries = self.open_takedowns(Some(&story.workspace), &[story.digest]).await;
+        let mut entry = entries?.pop();
+        if let Some(entry) = entry.as_mut().filter(|_| self.ports.capabilities.sees_waiting) {
+            let mut deliveries = BTreeSet::new();
+            for (consumer, it) in &entry.progress.lacking {
+                let queued = it.awaited().unwrap_or_default();
+                deliveries.extend(queued.iter().map(|it| (consumer.clone(), it.message_id)));
+            }
+            let drained = DrainedUntil::new();
+            let evidence = self.evidence(&story.workspace, deliveries, &drained).await?;
+            entry.progress.lacking.retain(|consumer, it| {
+                let is_acknowledged = |it| evidence.outcome(consumer, it) == Outcome::Acknowledged;
+                !it.awaited().is_some_and(|all| all.iter().all(is_acknowledged))
+            });
+        }
+        Ok(entry)
     }
 
     /// How many takedowns each consumer of the bus is reported to lack, for a host's metrics.
