@@ -231,6 +231,9 @@ impl World {
             has_recovery: false,
             target: "bus",
             max_messages: slots,
+            free_slots: slots,
+            max_runs: 0,
+            max_followers: 0,
             max_bytes: 1 << 20,
             memory: Duration::from_millis(WEEK.unsigned_abs()),
             lease: Duration::from_millis(LEASE.unsigned_abs()),
@@ -245,6 +248,7 @@ impl World {
             results: settle,
             claim_requests: &[want],
             selection: None,
+            whole_selection: None,
             clock_offset: self.outbox.clock_offset(),
             is_row_by_row: false,
             horizon: Duration::MAX,
@@ -261,7 +265,7 @@ impl World {
         let now = self.model.now;
         let due = self.model.due();
         let (forgotten, good): (Vec<_>, Vec<_>) = due.into_iter().partition(|key| self.model.forgotten(*key));
-        let claimed: Vec<_> = outcome.claims.iter().map(|claim| of_key(&claim.key)).collect();
+        let claimed: Vec<_> = outcome.runs.iter().map(|run| of_key(&run.first.key)).collect();
         assert!(
             claimed.iter().all(|key| good.contains(key)),
             "first in its line, and due: {claimed:?} of {good:?}"
@@ -284,7 +288,7 @@ impl World {
             let row = self.model.rows.get_mut(&key).expect("it is there");
             (row.state, row.finished, row.claim) = (State::Parked, Some(now), None);
         }
-        for claim in outcome.claims {
+        for claim in outcome.runs.into_iter().map(|run| run.first) {
             let key = of_key(&claim.key);
             self.model.claims += 1;
             let token = self.model.claims;

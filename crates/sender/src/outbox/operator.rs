@@ -46,7 +46,7 @@ impl Found {
         let owner = row.text(16)?;
         let lease_until = row.int_or_null(17)?;
         let now = row.int(25)? + offset;
-        let due_at = row.int(10)?;
+        let (due_at, first_attempt_at) = (row.int(10)?, row.int_or_null(12)?);
         Ok(Self {
             entry: Entry {
                 id: row.int(0)?,
@@ -65,8 +65,9 @@ impl Found {
                 attempts: unsigned(row.int(9)?),
                 due_at: (state == State::Pending && due_at != UNTIL_RELEASED).then_some(due_at),
                 enqueued_at: row.int(11)?,
-                first_attempt_at: row.int_or_null(12)?,
-                last_attempt_at: row.int_or_null(13)?,
+                first_attempt_at,
+                // A claim that was given back has left its time.
+                last_attempt_at: row.int_or_null(13)?.filter(|_| first_attempt_at.is_some()),
                 unsure_since: row.int_or_null(14)?,
                 finished_at: row.int_or_null(15)?,
                 under_way: !owner.is_empty() && lease_until.is_some_and(|until| leased(until, now)),
@@ -336,13 +337,14 @@ pub(crate) async fn refuse_unsent(
 ) -> Result<bool, OperatorError> {
     lock::begin(&mut conn, Lock::Relays).await?;
     let found = find(&mut conn, target, key, offset).await?;
-    if found.entry.state != State::Pending || found.entry.unsure_since.is_some() {
+    if found.entry.state != State::Pending || found.entry.may_have_passed_a_refusal() {
         conn.roll_back().await?;
         return Ok(false);
     }
     let update = RowUpdate {
         state: State::Refused,
         turn: None,
+        unsure_since: None,
         last: LastAnswer {
             status: None,
             outcome: Some(crate::answer::Outcome::Refused.as_str().to_owned()),

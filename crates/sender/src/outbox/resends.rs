@@ -54,11 +54,12 @@ static BEGIN: LazyLock<Sql> = LazyLock::new(|| {
 });
 
 /// The bus may have accepted such a message before the restore, while its relay has yet to write that
-/// down. The resend would pass it by, so it must be sent again as a pending one.
+/// down. The resend would pass it by, so it must be sent again as a pending one. That holds for the later
+/// messages of a run too, which are not first in their group.
 static END_CLAIMS: LazyLock<Sql> = LazyLock::new(|| {
     Sql::new(
         "UPDATE sender_log SET fence = fence + 1, lease_owner = NULL, lease_until = NULL, due_at = $2
-         WHERE target = $1 AND turn = 'first' AND state = 'pending' AND lease_owner IS NOT NULL",
+         WHERE target = $1 AND state = 'pending' AND lease_owner IS NOT NULL",
     )
 });
 

@@ -3,6 +3,7 @@
 //!
 //! Call these functions only in a transaction that [`super::lock::begin`] has begun.
 
+use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
 use serde::Serialize;
@@ -51,6 +52,7 @@ pub(super) static WRITE: LazyLock<Sql> = LazyLock::new(|| {
         "UPDATE sender_log SET state = v.to_state, turn = v.to_turn, attempts = v.to_attempts, round_attempts = v.to_round_attempts,
             rounds_since = v.to_rounds_since, round_renewals = v.to_renewals, due_at = v.to_due_at, unsure_since = v.to_unsure_since, finished_at = v.to_finished_at, fence = v.to_fence,
             last_status = v.to_status, last_outcome = v.to_outcome, last_rule = v.to_rule, last_detail = v.to_detail,
+            first_attempt_at = COALESCE(first_attempt_at, CASE WHEN v.to_attempts > 0 THEN last_attempt_at END),
             lease_owner = NULL, lease_until = NULL
          FROM (SELECT CAST(value ->> 'id' AS BIGINT) AS of_id, CAST(value ->> 'fence' AS BIGINT) AS of_fence, value ->> 'owner' AS of_owner,
                 CAST(value ->> 'next_fence' AS BIGINT) AS to_fence,
@@ -60,7 +62,7 @@ pub(super) static WRITE: LazyLock<Sql> = LazyLock::new(|| {
                 CAST(value ->> 'due_at' AS BIGINT) AS to_due_at, CAST(value ->> 'unsure_since' AS BIGINT) AS to_unsure_since,
                 CAST(value ->> 'finished_at' AS BIGINT) AS to_finished_at, CAST(value ->> 'status' AS BIGINT) AS to_status,
                 value ->> 'outcome' AS to_outcome, value ->> 'rule' AS to_rule, value ->> 'detail' AS to_detail FROM {rows}) AS v
-         WHERE id = v.of_id AND fence = v.of_fence AND COALESCE(lease_owner, '') = v.of_owner AND state NOT IN ('delivered', 'refused')
+         WHERE id = v.of_id AND fence = v.of_fence AND COALESCE(lease_owner, '') = v.of_owner AND state || '' NOT IN ('delivered', 'refused')
          RETURNING id, target, order_group, turn",
     )
 });
@@ -68,18 +70,33 @@ pub(super) static WRITE: LazyLock<Sql> = LazyLock::new(|| {
 /// Makes the unfinished message with the lowest id first, in each of the groups `$1` that has no first one. A message
 /// that is placed later has a higher id, unless it was resent after its group had gone on.
 pub(super) static MOVE_UP: LazyLock<Sql> = LazyLock::new(|| {
-    Sql::new(
+    let line = unfinished_of_group("v.of_target", "v.of_group", "");
+    Sql::new(&format!(
         "UPDATE sender_log SET turn = 'first'
-         WHERE id IN (SELECT (SELECT min(l.id) FROM sender_log AS l
-                              WHERE l.target = v.of_target AND l.order_group = v.of_group AND l.turn IS NOT NULL)
-                      FROM (SELECT value ->> 'target' AS of_target, value ->> 'group' AS of_group FROM {rows}) AS v)
-           AND NOT EXISTS (SELECT 1 FROM sender_log AS f
-                           WHERE f.target = sender_log.target AND f.order_group = sender_log.order_group AND f.turn = 'first')",
-    )
+         WHERE id {{in}} SELECT (SELECT l.id {line} LIMIT 1)
+                      FROM (SELECT value ->> 'target' AS of_target, value ->> 'group' AS of_group FROM {{rows}}) AS v {{end}}
+           AND NOT {HAS_FIRST}"
+    ))
 });
 
+/// This condition says whether the group of a row of `sender_log` has a first message. The limit keeps PostgreSQL from
+/// reading the first messages of all groups.
+pub(super) const HAS_FIRST: &str = "EXISTS (SELECT 1 FROM sender_log AS f
+    WHERE f.target = sender_log.target AND f.order_group = sender_log.order_group AND f.turn = 'first' LIMIT 1 OFFSET 0)";
+
+/// The clauses from `FROM` to `ORDER BY` that read the unfinished messages `l` of a group, in their order.
+///
+/// With an equality for the group, PostgreSQL could take that order from the primary key, and read all other messages.
+pub(super) fn unfinished_of_group(target: &str, group: &str, condition: &str) -> String {
+    format!(
+        "FROM sender_log AS l {{by sender_log_line}}
+         WHERE l.target = {target} AND l.order_group BETWEEN {group} AND {group} AND l.turn IS NOT NULL {condition}
+         ORDER BY l.order_group, l.id"
+    )
+}
+
 /// One order group of a target.
-#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
 pub(crate) struct OrderGroup {
     pub(crate) target: String,
     pub(crate) group: String,
@@ -92,17 +109,17 @@ pub(crate) async fn write(conn: &mut Conn<'_>, updates: &[RowUpdate]) -> Result<
     }
     let rows = conn.rows(&WRITE, &[Arg::Text(&rows(updates))]).await?;
     let mut written = Vec::with_capacity(rows.len());
-    let mut groups = Vec::new();
+    let mut groups = BTreeSet::new();
     for row in rows {
         written.push(row.int(0)?);
         if let (Some(group), None) = (row.text_or_null(2)?, row.text_or_null(3)?) {
-            groups.push(OrderGroup {
+            groups.insert(OrderGroup {
                 target: row.text(1)?,
                 group,
             });
         }
     }
-    move_up(conn, &groups).await?;
+    move_up(conn, &Vec::from_iter(groups)).await?;
     Ok(written)
 }
 

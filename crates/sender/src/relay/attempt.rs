@@ -14,10 +14,9 @@ use super::observer::Attempted;
 use super::policy::{self, Policy, Rounds, SoFar, Verdict};
 use super::target::{AnsweredAttempt, TargetFailure, TargetFailureKind};
 use crate::answer::{About, Answer, Left, Outcome, Retry};
-use crate::message::PayloadHash;
 use crate::outbox::evidence::NewEvidence;
 use crate::outbox::resends::StoredReceipt;
-use crate::outbox::step::{AttemptResult, Claim, WHILE_HELD};
+use crate::outbox::step::{AttemptResult, Claim, ClaimKind, WHILE_HELD};
 use crate::outbox::write::{Position, RowUpdate};
 use crate::outbox::{
     AWAITING_ORIGINAL, AWAITING_RECEIPT, ArrivalEvidence, ArrivalStatus, DATABASE_CHANGED, FAR, LastAnswer,
@@ -58,9 +57,71 @@ pub(super) struct FinishedAttempt {
     pub(super) is_kept: bool,
     /// The target's own schedule, which EDI partners have.
     pub(super) schedule: Option<Schedule>,
+    /// Whether the relay ends the claim without a result. Another relay may have ended it before, which loses nothing.
+    pub(super) is_given_back: bool,
+}
+
+/// What the attempts of one run need, besides their claims.
+pub(super) struct AttemptContext<'a> {
+    pub(super) transport: &'a dyn Transport,
+    pub(super) policy: &'a Policy,
+    /// When the step that made the claims began, by this process's clock.
+    pub(super) claimed: Duration,
+    /// The restore that the outbox knew then. After a newer one, the claims may have ended, and the bus refuses them.
+    pub(super) known_restore: Option<KnownRestore>,
+    pub(super) signals: &'a LoopSignals,
+}
+
+/// What the relay's loop tells its running attempts.
+#[derive(Debug, Default)]
+pub(super) struct LoopSignals {
+    /// The relay is about to end, because the database keeps failing.
+    pub(super) has_given_up_database: AtomicBool,
+    /// The relay begins no further request.
+    pub(super) is_stopping: AtomicBool,
+}
+
+impl AttemptContext<'_> {
+    /// The claim as its transport sees it.
+    pub(super) fn claimed<'c>(&'c self, claim: &'c Claim) -> Claimed<'c> {
+        Claimed {
+            message: Outgoing {
+                key: &claim.key,
+                body: &claim.body,
+                content_type: claim.content_type.as_deref(),
+            },
+            id: claim.id,
+            fence: claim.fence,
+            is_first: claim.attempts == 1,
+            is_in_doubt: claim.was_in_doubt,
+            follows_restore: claim.was_in_doubt && claim.last.rule.as_deref() == Some(DATABASE_CHANGED),
+            known_restore: self.known_restore.as_ref(),
+            has_given_up_database: &self.signals.has_given_up_database,
+        }
+    }
 }
 
 impl FinishedAttempt {
+    /// Ends a claim without an attempt. The message is due again at once, and its patience has not begun.
+    pub(super) fn given_back(claim: Claim, owner: &str) -> Self {
+        Self {
+            bytes: claim.body.len() as u64,
+            result: AttemptResult {
+                update: unattempted(&claim, owner),
+                delay: Duration::ZERO,
+                evidence: None,
+                receipt: None,
+            },
+            target: claim.target,
+            key: claim.key,
+            answered: None,
+            signal: None,
+            is_kept: false,
+            schedule: None,
+            is_given_back: true,
+        }
+    }
+
     pub(super) fn awaits_receipt(&self) -> bool {
         self.result.update.last.rule.as_deref() == Some(AWAITING_RECEIPT)
     }
@@ -80,16 +141,19 @@ pub(super) enum TargetSignal {
 }
 
 impl Relay {
-    /// Sends what was claimed. `claimed` is when the step that claimed it began, by this process's clock.
+    /// Sends a claimed message. If it has gone in a request for its run, `sent` has that result, and when the request began.
     pub(super) async fn attempt(
         &self,
         claim: Claim,
-        transport: &dyn Transport,
-        policy: &Policy,
-        claimed: Duration,
-        known_restore: Option<KnownRestore>,
-        has_given_up_database: &AtomicBool,
+        context: &AttemptContext<'_>,
+        mut sent: Option<(Delivery, Duration)>,
     ) -> FinishedAttempt {
+        let &AttemptContext {
+            transport,
+            policy,
+            claimed,
+            ..
+        } = context;
         let schedule = transport.schedule();
         let made = |result, signal, is_kept| FinishedAttempt {
             target: claim.target.clone(),
@@ -100,6 +164,7 @@ impl Relay {
             signal,
             is_kept,
             schedule,
+            is_given_back: false,
         };
         let answered = |made, answer, more, delay| FinishedAttempt {
             answered: Some(AnsweredAttempt {
@@ -109,11 +174,7 @@ impl Relay {
             }),
             ..made
         };
-        if claim
-            .hash
-            .as_ref()
-            .is_some_and(|hash| *hash != PayloadHash::of(&claim.body).0)
-        {
+        if sent.is_none() && claim.is_damaged() {
             let answer = damaged();
             self.tell(&claim, 0, &answer, self.clock.elapsed(), None);
             let parked = settle(
@@ -135,18 +196,16 @@ impl Relay {
         let (mut evidence, mut findings) = (None, vec![ArrivalEvidence::RefusedAttempt]);
         loop {
             let began = self.clock.elapsed();
-            // A process that was stopped meanwhile, or a machine that slept: somebody else may be sending it now.
-            if began + self.timeout(transport) + GRACE >= lease_over {
-                break;
-            }
-            let delivery = self.once(
-                &claim,
-                transport,
-                known_restore.as_ref(),
-                has_given_up_database,
-                last_answer.is_some(),
-            );
-            let answer = match delivery.await {
+            let (delivery, began) = match sent.take() {
+                Some(sent) => sent,
+                None if !self.has_time_for_a_request(context) => break,
+                None => {
+                    let how = self.attempt_settings(transport, last_answer.is_some());
+                    let delivery = self.guarded(transport.deliver(context.claimed(&claim), how), how);
+                    (delivery.await.unwrap_or_else(Delivery::Answered), began)
+                }
+            };
+            let answer = match delivery {
                 Delivery::Answered(answer) => answer,
                 Delivery::Published(attempt) => {
                     receipt = attempt.receipt;
@@ -287,7 +346,7 @@ impl Relay {
     /// The time since the message's first round began, as far as it counts against its patience.
     fn age(&self, claim: &Claim, claimed: Duration, patience: Duration) -> Duration {
         let now = self.clock.elapsed();
-        let stored = claim.rounds_since.until(claim.claimed_at);
+        let stored = claim.rounds_since().until(claim.claimed_at);
         let running_for = now.saturating_sub(self.started);
         match stored > patience.saturating_add(TIME_GAP) && running_for < TIME_HAS_LASTED {
             true => running_for,
@@ -295,51 +354,40 @@ impl Relay {
         }
     }
 
-    async fn once(
-        &self,
-        claim: &Claim,
-        transport: &dyn Transport,
-        known_restore: Option<&KnownRestore>,
-        has_given_up_database: &AtomicBool,
-        new_credentials: bool,
-    ) -> Delivery {
-        let outgoing = Outgoing {
-            key: &claim.key,
-            body: &claim.body,
-            content_type: claim.content_type.as_deref(),
-        };
-        let claimed = Claimed {
-            message: outgoing,
-            id: claim.id,
-            fence: claim.fence,
-            is_first: claim.attempts == 1,
-            is_in_doubt: claim.was_in_doubt,
-            follows_restore: claim.was_in_doubt && claim.last.rule.as_deref() == Some(DATABASE_CHANGED),
-            known_restore,
-            has_given_up_database,
-        };
-        let how = Attempt {
+    /// Whether a request would end within the lease. After a process was stopped, or its machine has slept, another relay
+    /// may be sending the message.
+    pub(super) fn has_time_for_a_request(&self, context: &AttemptContext<'_>) -> bool {
+        let ends_at = self.clock.elapsed() + self.timeout(context.transport) + GRACE;
+        ends_at < context.claimed + self.lease_of_a_claim(context.transport)
+    }
+
+    pub(super) fn attempt_settings(&self, transport: &dyn Transport, new_credentials: bool) -> Attempt {
+        Attempt {
             timeout: self.timeout(transport),
             new_credentials,
-        };
-        // A transport that panics over one message must not end the relay of all others.
-        let attempt = AssertUnwindSafe(transport.deliver(claimed, how)).catch_unwind();
-        let failed = |detail: &str| {
-            Delivery::Answered(Answer {
-                outcome: Outcome::NetworkError,
-                status: None,
-                rule: None,
-                detail: Some(detail.to_owned()),
-                retry: Retry::Backoff,
-                retry_after: None,
-                about: About::Moment,
-                left: Left::Maybe,
-            })
+        }
+    }
+
+    /// Awaits a transport's request. A transport that panics or hangs over one message must not end the relay of all others.
+    pub(super) async fn guarded<T>(
+        &self,
+        request: impl Future<Output = T>,
+        how: Attempt,
+    ) -> Result<T, Answer> {
+        let failed = |detail: &str| Answer {
+            outcome: Outcome::NetworkError,
+            status: None,
+            rule: None,
+            detail: Some(detail.to_owned()),
+            retry: Retry::Backoff,
+            retry_after: None,
+            about: About::Moment,
+            left: Left::Maybe,
         };
         tokio::select! {
             biased;
-            answer = attempt => answer.unwrap_or_else(|_| failed("the transport failed: a fault of this program, whose log has its place")),
-            () = self.clock.sleep(how.timeout + GRACE) => failed("the attempt did not end within its time limit"),
+            result = AssertUnwindSafe(request).catch_unwind() => result.map_err(|_| failed("the transport failed: a fault of this program, whose log has its place")),
+            () = self.clock.sleep(how.timeout + GRACE) => Err(failed("the attempt did not end within its time limit")),
         }
     }
 
@@ -464,10 +512,14 @@ fn update(claim: &Claim, owner: &str) -> RowUpdate {
         next_fence: claim.fence,
         owner: owner.to_owned(),
         state: State::Pending,
-        turn: Some(Position::First),
+        // The first message of a follower's group may still hold that position.
+        turn: Some(match claim.kind {
+            ClaimKind::Immediate | ClaimKind::Ahead => Position::First,
+            ClaimKind::Follower => Position::New,
+        }),
         attempts: claim.attempts,
         round_attempts: claim.round_attempts,
-        rounds_since: Some(claim.rounds_since),
+        rounds_since: Some(claim.rounds_since()),
         round_renewals: claim.round_renewals,
         due_at: claim.claimed_at,
         unsure_since: Some(claim.unsure_since),
@@ -476,12 +528,21 @@ fn update(claim: &Claim, owner: &str) -> RowUpdate {
     }
 }
 
-/// Given back without an attempt.
+/// The row as it was before this claim, as far as the table allows.
+fn unattempted(claim: &Claim, owner: &str) -> RowUpdate {
+    RowUpdate {
+        attempts: claim.attempts - i64::from(!claim.is_counted),
+        round_attempts: (claim.round_attempts - 1).max(0),
+        rounds_since: claim.earlier_rounds_since,
+        unsure_since: claim.was_in_doubt.then_some(claim.unsure_since),
+        ..update(claim, owner)
+    }
+}
+
+/// Given back without an attempt, because too little of the lease is left.
 fn late(claim: &Claim, owner: &str) -> AttemptResult {
     AttemptResult {
         update: RowUpdate {
-            round_attempts: (claim.round_attempts - 1).max(0),
-            unsure_since: claim.was_in_doubt.then_some(claim.unsure_since),
             last: if claim.last == LastAnswer::default() {
                 LastAnswer {
                     detail: Some(String::from(
@@ -493,7 +554,7 @@ fn late(claim: &Claim, owner: &str) -> AttemptResult {
                 // What an answer said tells more.
                 claim.last.clone()
             },
-            ..update(claim, owner)
+            ..unattempted(claim, owner)
         },
         delay: LATE,
         evidence: None,
@@ -507,13 +568,12 @@ fn held(claim: &Claim, owner: &str, original: String) -> AttemptResult {
         update: RowUpdate {
             round_attempts: 0,
             rounds_since: None,
-            unsure_since: claim.was_in_doubt.then_some(claim.unsure_since),
             last: LastAnswer {
                 rule: Some(AWAITING_ORIGINAL.to_owned()),
                 detail: Some(original),
                 ..LastAnswer::default()
             },
-            ..update(claim, owner)
+            ..unattempted(claim, owner)
         },
         delay: WHILE_HELD,
         evidence: None,
@@ -563,7 +623,7 @@ pub(crate) fn settle(
         }
         Verdict::Parked => {
             update.state = State::Parked;
-            update.turn = policy.parked_position();
+            update.turn.take_if(|_| !policy.parked_holds);
         }
         Verdict::Kept => (update.round_attempts, update.round_renewals) = (0, 0),
         Verdict::Again { after, new_round } => {

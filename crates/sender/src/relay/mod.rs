@@ -1,6 +1,6 @@
 //! The relay: empties an outbox.
 //!
-//! It claims messages, sends them through the transport of their target, many at a time but one of an order group, and writes down what came of it.
+//! It claims messages, sends them through the transport of their target, many at a time but one request for an order group, and writes down what came of it.
 //! Any number of relays may work on one outbox. Each claim is a lease with a number: a relay that was stopped, and whose lease another took
 //! over, changes nothing when it goes on.
 //!
@@ -10,11 +10,13 @@
 pub(crate) mod attempt;
 mod drain;
 mod observer;
+mod pace;
 mod pages;
 mod policy;
 mod probe;
 mod republish;
 mod resend;
+mod run;
 mod scope;
 mod stale_saves;
 mod target;
@@ -42,7 +44,7 @@ use crate::ports::{Clock, Random};
 use crate::transport::Transport;
 pub use storybus_client::retry::Limits;
 
-/// How many messages of one target are under way at most, unless told otherwise.
+/// How many order groups of one target are under way at most, unless told otherwise.
 pub const CONCURRENCY: usize = 64;
 /// How many bytes of messages are held at most, unless told otherwise.
 pub const BYTES: u64 = 32 * 1024 * 1024;
@@ -131,7 +133,7 @@ impl Relay {
         self
     }
 
-    /// How many messages of one target are under way at most; at least one.
+    /// How many order groups of one target are under way at most; at least one. A message without a group counts as one.
     #[must_use]
     pub fn concurrency(mut self, most: usize) -> Self {
         self.concurrency = most.max(1);

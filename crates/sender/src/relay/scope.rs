@@ -1,6 +1,7 @@
 //! Which messages a relay sends: all of them, or a selection.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use serde::Serialize;
@@ -60,7 +61,7 @@ pub(super) struct Selection {
     watched: BTreeSet<i64>,
     /// The others, which wait far back in their lines, by target and group.
     behind: BTreeMap<(String, String), BTreeSet<i64>>,
-    given: BTreeSet<i64>,
+    given: Arc<BTreeSet<i64>>,
     fates: BTreeMap<i64, Fate>,
 }
 
@@ -70,7 +71,7 @@ impl Selection {
             left: ids.iter().copied().collect(),
             watched: ids.iter().copied().collect(),
             behind: BTreeMap::new(),
-            given: ids.iter().copied().collect(),
+            given: Arc::new(ids.iter().copied().collect()),
             fates: BTreeMap::new(),
         }
     }
@@ -126,6 +127,13 @@ impl Selection {
             if !behind.is_empty() {
                 self.behind.insert(order_group, behind);
             }
+        }
+    }
+
+    /// Ends a message that the relay has just settled as delivered. Steps do not watch the followers of a run.
+    pub(super) fn note_delivered(&mut self, id: i64) {
+        if self.left.contains(&id) {
+            self.end(id, Fate::Delivered);
         }
     }
 
@@ -217,6 +225,14 @@ impl Scope {
         match self {
             Self::Everything => None,
             Self::Selection(selection) => Some(selection.watched.iter().take(WINDOW).copied().collect()),
+        }
+    }
+
+    /// All messages that were asked for. `None`: every one is.
+    pub(super) fn whole_selection(&self) -> Option<Arc<BTreeSet<i64>>> {
+        match self {
+            Self::Everything => None,
+            Self::Selection(selection) => Some(Arc::clone(&selection.given)),
         }
     }
 

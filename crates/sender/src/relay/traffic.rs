@@ -3,14 +3,24 @@
 use std::sync::MutexGuard;
 use std::time::Duration;
 
+use super::pace::DeliveryPace;
 use super::pages::StoredPages;
 use super::target::{SharedState, TargetFailure, TargetFailureKind, TargetState};
 use super::window::SendWindow;
 
 #[derive(Debug)]
 pub(super) struct Traffic {
+    /// How many messages are claimed and not settled.
     pub(super) under_way: usize,
+    /// Their size.
     pub(super) bytes: u64,
+    /// How many slots are taken, each by a message or a run whose attempts have not ended.
+    pub(super) sending: usize,
+    /// How many claimed messages and runs wait for a slot.
+    pub(super) waiting: usize,
+    /// How many of both have followers.
+    pub(super) runs: usize,
+    pub(super) pace: DeliveryPace,
     state: SharedState,
     pub(super) pages: StoredPages,
     window: SendWindow,
@@ -23,6 +33,10 @@ impl Traffic {
         let mut traffic = Self {
             under_way: 0,
             bytes: 0,
+            sending: 0,
+            waiting: 0,
+            runs: 0,
+            pace: DeliveryPace::default(),
             state,
             pages: StoredPages::default(),
             window: SendWindow::new(most),
@@ -77,6 +91,19 @@ impl Traffic {
         } else {
             size
         }
+    }
+
+    /// The part of this amount that fits the window, which is all of it unless the target has had trouble.
+    pub(super) fn share_of(&self, amount: usize) -> usize {
+        match self.state().pause.is_on_trial(self.window.size()) {
+            true => 0,
+            false => amount * self.window.size() / self.window.most(),
+        }
+    }
+
+    /// How many messages may wait for a slot. A bus that has asked for fewer requests would soon get them given back.
+    pub(super) fn claims_ahead(&self, now: Duration, last_step: Duration) -> usize {
+        self.share_of(1) * self.pace.claims_ahead(now, last_step)
     }
 
     /// Whether the next message should be the one least like those that failed.

@@ -32,6 +32,11 @@ impl SendWindow {
         self.size
     }
 
+    /// Its size if the target has never asked for fewer requests.
+    pub(super) fn most(&self) -> usize {
+        self.most
+    }
+
     /// Begins again with one attempt.
     pub(super) fn restart(&mut self) {
         self.size = 1;

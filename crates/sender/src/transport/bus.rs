@@ -9,10 +9,12 @@ use std::time::Duration;
 use async_trait::async_trait;
 use http::Method;
 use http::header::CACHE_CONTROL;
+use serde::Deserialize;
 use storybus_client::http::{Authorities, Http, NoReply, Options, Reply};
 use storybus_client::ports::SystemRandom;
 use storybus_client::resend::{KnownRestore, PublishAttempt};
-use storybus_client::{Producer, message_id_of, text};
+use storybus_client::{Producer, batch, message_id_of, text};
+use storybus_protocol::id::{CorrelationId, MessageId};
 use url::Url;
 
 pub use storybus_client::{BusConfig, BusConfigError};
@@ -136,10 +138,27 @@ impl Transport for BusTransport {
             Some(attempt) => attempt,
             None => self.attempt_alone(claimed.message, restore, how).await,
         };
-        match restore {
-            Some(_) => Delivery::Published(attempt),
-            None => Delivery::Answered(attempt.answer),
+        delivery_of(attempt, restore)
+    }
+
+    /// An order group may have several stories, and the bus stops at a failure only within one. So a request ends
+    /// where the `correlation_id` changes, and before a message that cannot be a line of a batch.
+    async fn deliver_run(&self, run: &[Claimed<'_>], how: Attempt) -> Vec<Delivery> {
+        let Some(first) = run.first().filter(|_| self.producer.takes_batches()) else {
+            return Vec::new();
+        };
+        let story = story_of(first.message);
+        let fitting = run
+            .iter()
+            .take(batch::fitting(run.iter().map(|it| it.message.body)));
+        let of_story = fitting.take_while(|it| story.is_some() && story_of(it.message) == story);
+        let lines = Vec::from_iter(of_story.map(|it| (it.message.key, it.message.body)));
+        if lines.len() < 2 {
+            return Vec::new();
         }
+        let restore = first.known_restore;
+        let attempts = self.producer.attempt_batch(restore, &lines, how.timeout).await;
+        Vec::from_iter(attempts.into_iter().flatten().map(|it| delivery_of(it, restore)))
     }
 
     fn bus(&self) -> Option<&Producer> {
@@ -158,6 +177,26 @@ impl Transport for BusTransport {
     fn memory(&self) -> Duration {
         MEMORY
     }
+}
+
+fn delivery_of(attempt: PublishAttempt, restore: Option<&KnownRestore>) -> Delivery {
+    match restore {
+        Some(_) => Delivery::Published(attempt),
+        None => Delivery::Answered(attempt.answer),
+    }
+}
+
+/// The `correlation_id` of an envelope whose `message_id` is its key.
+fn story_of(message: Outgoing<'_>) -> Option<CorrelationId> {
+    #[derive(Deserialize)]
+    struct Envelope {
+        message_id: MessageId,
+        correlation_id: CorrelationId,
+    }
+    // Serde would also read a struct from a list.
+    let object = Some(message.body).filter(|body| body.trim_ascii_start().starts_with(b"{"))?;
+    let envelope: Envelope = serde_json::from_slice(object).ok()?;
+    (message.key.parse().ok() == Some(envelope.message_id)).then_some(envelope.correlation_id)
 }
 
 /// Final, because neither the envelope nor its row changes any more.

@@ -19,7 +19,7 @@ pub struct Claimed<'a> {
     pub id: i64,
     /// The claim is valid while `sender_log.fence` has this value.
     pub fence: i64,
-    /// Whether no relay has claimed it before.
+    /// Whether this is its first attempt.
     pub is_first: bool,
     /// Whether an earlier attempt may have arrived, and no operator has stated the opposite.
     pub is_in_doubt: bool,

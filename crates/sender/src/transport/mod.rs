@@ -65,6 +65,16 @@ pub trait Transport: Send + Sync {
         Delivery::Answered(self.attempt(claimed.message, how).await)
     }
 
+    /// Sends the first messages of a run, which are of one order group, in one request. The partner must take none of
+    /// them unless it has taken the one before. Returns their results, in their order.
+    ///
+    /// Only a relay for a [bus](Self::bus) calls it. By default it sends nothing, and each message then goes to
+    /// [`deliver`](Self::deliver).
+    async fn deliver_run(&self, run: &[Claimed<'_>], how: Attempt) -> Vec<Delivery> {
+        let _ = (run, how);
+        Vec::new()
+    }
+
     /// Asks whether the partner is back, without sending a message. A relay calls it after failures
     /// such as 502 or no answer, and sends only an occasional message until it succeeds. The relay sets
     /// the time limit. By default it succeeds at once.

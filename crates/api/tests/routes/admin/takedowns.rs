@@ -138,7 +138,11 @@ fn a_consumer_is_current_as_soon_as_it_has_acknowledged_a_takedown_from_a_job() 
             let page = world.operate("GET", &room.of_tenant("story-status?story_id=story-1"), None);
             page.json["consumers"][0]["state"].clone()
         };
-        world.job(&room, "replays", json!({"message_ids": [snapshot(1, 1, "ACTIVE", SPORT)["message_id"]]}));
+        world.job(
+            &room,
+            "replays",
+            json!({"message_ids": [snapshot(1, 1, "ACTIVE", SPORT)["message_id"]]}),
+        );
         assert_eq!(state(), "behind", "{topic}");
         world.drain(&room);
         assert_eq!(state(), "current", "{topic}");

@@ -1,8 +1,13 @@
 //! Statements that both databases understand, their parameters and their rows.
 //!
-//! Three things are written differently, and a statement names them by a word in braces: `{now}` is the time of the
-//! database in milliseconds, `{rows}` turns the parameter `$1`, a JSON array, into rows with one column `value`, and
-//! `{by INDEX}` names an index. A list as one parameter keeps a statement's text the same whatever its length.
+//! A statement names the things that are written differently by a word in braces:
+//!
+//! - `{now}` is the time of the database in milliseconds.
+//! - `{rows}` turns the parameter `$1`, a JSON array, into rows with one column `value`. A list as one parameter keeps
+//!   a statement's text the same whatever its length.
+//! - `{by INDEX}` names an index.
+//! - `{in} QUERY {end}` means `IN (QUERY)`, and runs the query first. PostgreSQL would make a join of it, and may then
+//!   run it again for each row of a small table.
 
 use std::sync::Arc;
 
@@ -30,17 +35,21 @@ pub(crate) const POSTGRES_NOW: &str = "CAST(extract(epoch FROM clock_timestamp()
 const TOLD: [&str; 3] = ["sender_log_new", "sender_log_due", "sender_log_line"];
 
 impl Sql {
-    /// `{now}`, `{rows}` and `{by INDEX}` are spelled as each database wants them.
+    /// `{now}`, `{rows}`, `{by INDEX}` and `{in} QUERY {end}` are spelled as each database wants them.
     ///
     /// A text with a comment, a dollar quote or an `E'…'` string is refused: each use of it fails, on both databases.
     #[must_use]
     pub fn new(text: &str) -> Self {
         let mut sqlite = text
             .replace("{now}", SQLITE_NOW)
-            .replace("{rows}", "json_each($1)");
+            .replace("{rows}", "json_each($1)")
+            .replace("{in}", "IN (")
+            .replace("{end}", ")");
         let mut postgres = text
             .replace("{now}", POSTGRES_NOW)
-            .replace("{rows}", "json_array_elements(CAST($1 AS json))");
+            .replace("{rows}", "jsonb_array_elements(CAST($1 AS jsonb))")
+            .replace("{in}", "= ANY (ARRAY(")
+            .replace("{end}", "))");
         for index in TOLD {
             let by = format!("{{by {index}}}");
             sqlite = sqlite.replace(&by, &format!("INDEXED BY {index}"));

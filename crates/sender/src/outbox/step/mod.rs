@@ -10,8 +10,9 @@
 //!    message leaves its order group, the next one of the group becomes first.
 //! 3. It puts unfinished messages in doubt if the database has failed over (`outbox/failover`), and corrects the
 //!    times of a clock that was ahead (`rewind`). While messages are left to put in doubt, it claims nothing.
-//! 4. For each target it claims the messages that are first in their groups and due (`claim`). It parks a message
-//!    instead if another attempt could deliver it twice, or if relays keep dying during its attempts.
+//! 4. For each target it claims the messages that are first in their groups and due (`claim`, `due`, `lease`),
+//!    and for a bus their `followers`. It parks a message instead if another attempt could deliver it twice, or if
+//!    relays keep dying during its attempts (`park`).
 //! 5. It commits, and reports when the next message is due (`next_due`).
 //!
 //! # The words
@@ -19,8 +20,10 @@
 //! | word | column | meaning |
 //! |---|---|---|
 //! | position | `turn` | `new`: no relay has looked at it. `waiting`: it is behind another of its group. `first`: it may be claimed, or it is parked and holds its group. `NULL`: it has left its group |
-//! | place | | to give a `new` message the position `first` or `waiting`. A message without a group is always first |
+//! | place | | to give a `new` message the position `first` or `waiting`. A message without a group is always first (`placement`) |
 //! | claim, lease | `lease_owner`, `lease_until` | a relay's right to send a message, and the time for which it lasts. The message is due again when the lease ends, so a dead relay loses nothing |
+//! | run, follower | | a first message, and the untried ones behind it that go in the same request. A follower stays `waiting`, but has an ordinary claim |
+//! | give back | | to end a claim without an attempt. A follower then becomes `new`, so that it is placed again |
 //! | fence | `fence` | a number that each claim, and each write of anyone but the claim's owner, raises. A result with an older number is ignored |
 //! | in doubt | `unsure_since` | an attempt may have arrived. The claim sets it before any request, and only a result or an operator takes it back |
 //! | round | `round_attempts`, `rounds_since` | some quick attempts. A longer pause follows each round, until the patience is over |
@@ -35,14 +38,19 @@
 //! A relay that ends after some given messages, as in `storybus send`, passes them as its `selection`.
 
 mod claim;
+mod due;
+mod followers;
 mod held;
+mod lease;
 mod next_due;
+mod park;
+mod placement;
 mod rewind;
 mod row_by_row;
 mod selection;
 mod targets;
 
-use std::collections::{BTreeMap, HashSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, HashSet, VecDeque};
 use std::sync::LazyLock;
 use std::time::Duration;
 
@@ -59,9 +67,8 @@ use super::lock;
 use super::resends::{self, StoredReceipt};
 use super::write::{self, Position, RowUpdate, rows};
 use super::{LastAnswer, OutboxError, State, Trouble};
+use crate::message::PayloadHash;
 
-#[cfg(test)]
-pub(super) use claim::{CLAIM, DUE, DUE_AMONG, NEWEST_UNTRIED, PLACE, PLACE_AHEAD};
 #[cfg(test)]
 pub(super) use held::RELEASE;
 pub(crate) use held::{UNTIL_RELEASED, WHILE_HELD};
@@ -72,13 +79,26 @@ pub(super) use selection::{PLACE_SELECTED, SELECTED_PROGRESS};
 #[cfg(test)]
 pub(super) use targets::TARGETS;
 pub(super) use targets::target_names;
+#[cfg(test)]
+pub(super) use {
+    due::{DUE, DUE_AMONG, DUE_UNPLACED, NEWEST_UNTRIED},
+    followers::FOLLOWERS,
+    lease::CLAIM,
+    placement::{PLACE, PLACE_AHEAD},
+};
 
 /// How much a step may claim for one target, and by which limits it parks that target's messages.
 #[derive(Debug)]
 pub(crate) struct ClaimRequest<'a> {
     pub(crate) target: &'a str,
-    /// The most messages to claim.
+    /// The most first messages to claim.
     pub(crate) max_messages: usize,
+    /// How many of them the relay sends at once. The others are claimed ahead.
+    pub(crate) free_slots: usize,
+    /// How many of them may get followers.
+    pub(crate) max_runs: usize,
+    /// The most followers of one message.
+    pub(crate) max_followers: usize,
     /// The most bytes to claim. One message is claimed even if it is larger.
     pub(crate) max_bytes: u64,
     /// How long the target recognises a key, less the time that an attempt may take. A message that has been in doubt
@@ -113,6 +133,8 @@ pub(crate) struct StepRequest<'a> {
     pub(crate) claim_requests: &'a [ClaimRequest<'a>],
     /// If this has ids, the step claims only those messages, and the ones ahead of them in their groups.
     pub(crate) selection: Option<&'a [i64]>,
+    /// All messages that such a relay must send, of which `selection` is a part. No other one goes in a run.
+    pub(crate) whole_selection: Option<&'a BTreeSet<i64>>,
     /// Tests add this to the database's time. It is zero otherwise.
     pub(crate) clock_offset: Duration,
     /// Whether each row is written in its own savepoint, so that a row that the database refuses stops no other.
@@ -120,6 +142,13 @@ pub(crate) struct StepRequest<'a> {
     /// No delay and no lease is longer than this. A message that is due later was written before the database's clock
     /// was set back.
     pub(crate) horizon: Duration,
+}
+
+impl StepRequest<'_> {
+    /// Whether the relay was asked to send this message.
+    fn includes(&self, id: i64) -> bool {
+        self.whole_selection.is_none_or(|ids| ids.contains(&id))
+    }
 }
 
 /// What a relay remembers of its database between steps.
@@ -175,14 +204,17 @@ pub(crate) struct Claim {
     /// The stored SHA-256 of the body. It is `None` if the row had none, and this claim has stored it.
     pub(crate) hash: Option<Vec<u8>>,
     pub(crate) content_type: Option<String>,
+    pub(crate) kind: ClaimKind,
+    /// Whether the row already counts this claim's attempt. Otherwise the attempt's result does.
+    pub(crate) is_counted: bool,
     /// The number of this claim. Its result is written only while the row still has that number.
     pub(crate) fence: i64,
     /// The number of all attempts, including the one that this claim is for.
     pub(crate) attempts: i64,
     /// The same number for the current round.
     pub(crate) round_attempts: i64,
-    /// When the message's first round began.
-    pub(crate) rounds_since: Millis,
+    /// When the message's first round began, unless it begins with this claim.
+    pub(crate) earlier_rounds_since: Option<Millis>,
     /// How many attempts of the current round were repeated with new credentials.
     pub(crate) round_renewals: i64,
     /// The answer to the previous attempt.
@@ -193,6 +225,50 @@ pub(crate) struct Claim {
     pub(crate) unsure_since: Millis,
     /// Whether the message was in doubt before this claim.
     pub(crate) was_in_doubt: bool,
+}
+
+impl Claim {
+    /// Whether the payload lacks its stored hash.
+    pub(crate) fn is_damaged(&self) -> bool {
+        (self.hash.as_ref()).is_some_and(|hash| *hash != PayloadHash::of(&self.body).0)
+    }
+
+    /// When the message's first round began.
+    pub(crate) fn rounds_since(&self) -> Millis {
+        self.earlier_rounds_since.unwrap_or(self.claimed_at)
+    }
+}
+
+/// When a claimed message is sent.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ClaimKind {
+    /// It is sent at once.
+    Immediate,
+    /// It waits in the relay's memory for a free slot.
+    Ahead,
+    /// It goes behind the first message of its run.
+    Follower,
+}
+
+/// The claimed messages of one order group, which take one slot. Most have no followers.
+#[derive(Debug)]
+pub(crate) struct ClaimedRun {
+    pub(crate) first: Claim,
+    pub(crate) followers: Vec<Claim>,
+}
+
+impl From<Claim> for ClaimedRun {
+    fn from(first: Claim) -> Self {
+        let followers = Vec::new();
+        Self { first, followers }
+    }
+}
+
+impl ClaimedRun {
+    /// Its claims, in their order.
+    pub(crate) fn claims(&self) -> impl Iterator<Item = &Claim> {
+        std::iter::once(&self.first).chain(&self.followers)
+    }
 }
 
 /// A message that the step has parked instead of claiming it.
@@ -246,7 +322,7 @@ pub(crate) struct StepOutcome {
     /// The ids of the messages whose results are written. Any other result is in `unwritable`, or its claim had been
     /// ended by another relay, an operator or a receipt.
     pub(crate) settled: HashSet<i64>,
-    pub(crate) claims: Vec<Claim>,
+    pub(crate) runs: Vec<ClaimedRun>,
     pub(crate) parked: Vec<ParkedMessage>,
     /// The rows that the database has refused, by their ids. Only a step that goes row by row has any.
     pub(crate) unwritable: BTreeMap<i64, UnwritableRow>,
@@ -258,6 +334,9 @@ pub(crate) struct StepOutcome {
     pub(crate) progress: Vec<MessageProgress>,
     /// How many messages the step has put in doubt. It is `None` unless the database has failed over or was restored.
     pub(crate) put_in_doubt: Option<u64>,
+    /// Whether the relay has just learnt of a failover or a restore. Its earlier claims may be lost, and their ids may
+    /// belong to other messages by now. So this step has claimed nothing, and the next one can give them back.
+    pub(crate) has_database_changed: bool,
     /// How many messages had times of a clock that was ahead, which the step has corrected.
     pub(crate) rewound: u64,
 }
@@ -292,6 +371,10 @@ fn ids(of: &[i64]) -> String {
     rows(&of.iter().map(|id| Id { id: *id }).collect::<Vec<_>>())
 }
 
+fn count(number: usize) -> i64 {
+    i64::try_from(number).unwrap_or(i64::MAX)
+}
+
 /// Takes one step, as the top of this file describes it.
 pub(crate) async fn step(
     mut conn: Conn<'_>,
@@ -314,7 +397,9 @@ pub(crate) async fn step(
     let is_restored = false;
     let check = watches.failover.mark(conn, check, is_restored).await?;
     outcome.put_in_doubt = check.marked;
-    outcome.has_more_work = !check.is_complete();
+    outcome.has_database_changed = check.is_new_to_process;
+    let is_unchanged = check.is_complete() && !check.is_new_to_process;
+    outcome.has_more_work = !is_unchanged;
     // This is noted before the commit, whose answer may be lost.
     // Each process must recover after a failover, even if another has already marked the messages.
     if check.is_new_to_process {
@@ -323,9 +408,8 @@ pub(crate) async fn step(
     outcome.rewound = watches.clock.rewind(conn, now).await?;
 
     let is_recovered = watches.recovery == RecoveryProgress::Done;
-    let may_claim = |it: &&ClaimRequest<'_>| {
-        it.max_messages > 0 && check.is_complete() && (is_recovered || !it.has_recovery)
-    };
+    let may_claim =
+        |it: &&ClaimRequest<'_>| it.max_messages > 0 && is_unchanged && (is_recovered || !it.has_recovery);
     let requests = Vec::from_iter(step.claim_requests.iter().filter(may_claim));
     match step.selection {
         Some(selected) => claim_selected(conn, step, selected, &requests, now, &mut outcome).await?,
@@ -333,7 +417,7 @@ pub(crate) async fn step(
         None => claim_due(conn, step, &requests, now, &mut outcome).await?,
     }
 
-    if outcome.settled.is_empty() && outcome.claims.is_empty() {
+    if outcome.settled.is_empty() && outcome.runs.is_empty() {
         conn.run(&WRITE_NOTHING, &[]).await?;
     }
     conn.commit().await?;
@@ -351,7 +435,7 @@ pub(crate) async fn step(
         watches.recovery = RecoveryProgress::Due;
     }
     // If a later step finds this claim undone, the database has lost transactions.
-    let last_claim = outcome.claims.last().map(|claim| (claim.id, claim.fence));
+    let last_claim = outcome.runs.last().map(|run| (run.first.id, run.first.fence));
     watches.failover.committed(check, last_claim);
     Ok(outcome)
 }
@@ -459,17 +543,15 @@ async fn add_settled_before(
     updates: &[RowUpdate],
     settled: &mut HashSet<i64>,
 ) -> Result<(), OutboxError> {
-    let missing = Vec::from_iter(updates.iter().filter(|update| !settled.contains(&update.id)));
+    let missing = updates.iter().filter(|update| !settled.contains(&update.id));
+    let missing: HashSet<_> = missing.map(|it| (it.id, it.fence, it.state)).collect();
     if missing.is_empty() {
         return Ok(());
     }
-    let ids = ids(&missing.iter().map(|update| update.id).collect::<Vec<_>>());
+    let ids = ids(&missing.iter().map(|(id, ..)| *id).collect::<Vec<_>>());
     for row in conn.rows(&SETTLED_BEFORE, &[Arg::Text(&ids)]).await? {
         let (id, fence, state) = (row.int(0)?, row.int(1)?, parse_state(&row.text(2)?)?);
-        if missing
-            .iter()
-            .any(|update| (update.id, update.fence, update.state) == (id, fence, state))
-        {
+        if missing.contains(&(id, fence, state)) {
             settled.insert(id);
         }
     }

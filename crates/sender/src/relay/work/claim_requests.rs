@@ -2,11 +2,19 @@
 
 use std::time::Duration;
 
-use super::restore_watch::RestoreWatch;
 use super::state::LoopState;
 use crate::outbox::step::ClaimRequest;
 use crate::relay::Relay;
 use crate::relay::attempt::FinishedAttempt;
+
+/// The most messages that a step claims ahead. It holds the relays' lock meanwhile.
+const MAX_AHEAD_IN_A_STEP: usize = 2_000;
+/// The same on SQLite, where a step also holds up the application's writes.
+const MAX_AHEAD_IN_A_STEP_ON_A_FILE: usize = 64;
+/// The most runs with followers that a bus has at a time. Each is a request, and a new AWS account has ten Lambda instances.
+const MAX_RUNS: usize = 4;
+/// A bus on AWS publishes a run's messages one after another, within the time limit of one request.
+const MAX_FOLLOWERS: usize = 49;
 
 impl Relay {
     /// Returns a request for each target that is not paused, and has room. The same step settles `finished`.
@@ -17,15 +25,15 @@ impl Relay {
         now: Duration,
     ) -> Vec<ClaimRequest<'_>> {
         let bytes_per_target = self.bytes / u64::try_from(self.transports.len().max(1)).unwrap_or(1);
+        let max_ahead = match self.outbox.file() {
+            Some(_) => MAX_AHEAD_IN_A_STEP_ON_A_FILE,
+            None => MAX_AHEAD_IN_A_STEP,
+        };
         self.transports
             .iter()
             .filter_map(|(target, transport)| {
                 let traffic = state.traffic.get(target)?;
-                let awaits_resend = state
-                    .restores
-                    .get(target)
-                    .is_some_and(RestoreWatch::holds_messages);
-                if awaits_resend || traffic.state().pause.paused_until(now).is_some() {
+                if !state.takes_messages(target, now) {
                     return None;
                 }
                 let schedule = transport.schedule();
@@ -37,9 +45,28 @@ impl Relay {
                 let settled = finished.iter().filter(|attempt| attempt.target == **target);
                 let (count, bytes) = settled.fold((0, 0), |(count, bytes), it| (count + 1, bytes + it.bytes));
                 let in_flight = traffic.under_way.saturating_sub(count);
+                let taken = traffic.sending + traffic.waiting;
+                let free_slots = concurrency.saturating_sub(taken);
+                // A claim is a doubt after a crash. Only a bus is sure to recognise the retry, and to keep a run in order.
+                let (ahead, max_followers) = match transport.bus() {
+                    Some(_) => (
+                        traffic.claims_ahead(now, state.last_step),
+                        traffic.share_of(MAX_FOLLOWERS),
+                    ),
+                    None => (0, 0),
+                };
                 Some(ClaimRequest {
                     target,
-                    max_messages: concurrency.saturating_sub(in_flight),
+                    max_messages: (concurrency + ahead)
+                        .saturating_sub(taken)
+                        .min(free_slots + max_ahead),
+                    free_slots,
+                    max_runs: if max_followers > 0 {
+                        MAX_RUNS.saturating_sub(traffic.runs)
+                    } else {
+                        0
+                    },
+                    max_followers,
                     max_bytes: if in_flight == 0 {
                         bytes_per_target.max(1)
                     } else {

@@ -70,7 +70,7 @@ impl Run<'_> {
         error: OutboxError,
         finished: Vec<FinishedAttempt>,
     ) -> Result<Duration, OutboxError> {
-        let idle = self.running.is_empty();
+        let idle = self.requests.running.is_empty();
         let is_hopeless = match error {
             OutboxError::Encoding { .. } | OutboxError::Newer { .. } => true,
             // A service stays, so that its health check names the cure.
@@ -92,7 +92,10 @@ impl Run<'_> {
         state.failed_steps += 1;
         // The attempts learn it one pause early, so that they have ended by the last try.
         if self.is_end_awaited() && now + LONGEST_PAUSE >= since + PATIENCE {
-            self.has_given_up_database.store(true, Ordering::Relaxed);
+            self.requests
+                .signals
+                .has_given_up_database
+                .store(true, Ordering::Relaxed);
         }
         if self.is_out_of_patience(since) {
             return Err(error);
@@ -102,7 +105,9 @@ impl Run<'_> {
 
     /// Whether a failure that began at this time must end the run, because a caller waits for its end.
     pub(super) fn is_out_of_patience(&self, since: Duration) -> bool {
-        self.is_end_awaited() && self.running.is_empty() && self.relay.clock.elapsed() >= since + PATIENCE
+        self.is_end_awaited()
+            && self.requests.running.is_empty()
+            && self.relay.clock.elapsed() >= since + PATIENCE
     }
 
     fn is_end_awaited(&self) -> bool {

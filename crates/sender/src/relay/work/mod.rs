@@ -4,11 +4,12 @@
 //! begins an attempt for each claim, and waits until attempts have ended, a message is due, or one is enqueued.
 //!
 //! Attempts go on during a step, and the next step settles all that have ended meanwhile. So a busier relay puts more
-//! work into each transaction.
+//! work into each transaction. For a bus, a step also claims ahead, so that the bus has work during the next step.
 //!
 //! | file | has |
 //! |---|---|
 //! | `state` | what the loop keeps between steps, and how a finished request changes it |
+//! | `requests` | the running requests, and the claims that wait for a slot |
 //! | `claim_requests` | how much the next step may claim for each target |
 //! | `database` | a step's connection, and the pauses after a failed step |
 //! | `outcome` | what the loop and the observer learn from a step |
@@ -23,6 +24,7 @@ mod database;
 mod outcome;
 mod probes;
 mod recovery;
+mod requests;
 mod restore_watch;
 mod restores;
 mod state;
@@ -30,20 +32,21 @@ mod wait;
 
 use std::future::Future;
 use std::pin::{Pin, pin};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::FutureExt as _;
-use futures::future::{BoxFuture, FusedFuture};
-use futures::stream::{FuturesUnordered, StreamExt as _};
+use futures::StreamExt as _;
+use futures::future::FusedFuture;
 
 use self::database::LONGEST_PAUSE;
 use self::recovery::RecoveryFailure;
+use self::requests::{Requests, a_quarter};
 use self::restore_watch::RestoreWatch;
-use self::state::{FinishedRequest, LoopState};
+use self::state::LoopState;
 use self::wait::{gather_after, rest_after};
 use super::Relay;
-use super::attempt::FinishedAttempt;
+use super::attempt::{AttemptContext, FinishedAttempt, LoopSignals};
 use super::drain::DrainProgress;
 use super::observer::StepTaken;
 use super::policy::{Policy, Rounds};
@@ -61,10 +64,7 @@ struct Run<'a> {
     stop: Pin<&'a mut (dyn FusedFuture<Output = ()> + Send + 'a)>,
     /// Whether the run claims nothing more, and ends when its attempts are settled.
     stopping: bool,
-    /// This tells the running attempts that the run is about to end, because the database keeps failing.
-    has_given_up_database: &'a AtomicBool,
-    /// The attempts, probes and restore checks that have not ended.
-    running: FuturesUnordered<BoxFuture<'a, FinishedRequest>>,
+    requests: Requests<'a>,
     state: LoopState,
     watches: DatabaseWatch,
     recovery_failure: Option<RecoveryFailure>,
@@ -102,18 +102,17 @@ impl Relay {
                 Traffic::new(self.concurrency, dedupes, targets.state_of(target), now),
             )
         });
-        let has_given_up_database = AtomicBool::new(false);
+        let signals = LoopSignals::default();
         let mut run = Run {
             relay: self,
             scope,
             policy_of_others: &policy_of_others,
             stop: pin!(stop.fuse()),
             stopping: false,
-            has_given_up_database: &has_given_up_database,
             watches: DatabaseWatch::default(),
             recovery_failure: None,
             drain: DrainProgress::default(),
-            running: FuturesUnordered::new(),
+            requests: Requests::new(self, &signals),
             state: LoopState {
                 traffic: traffic.collect(),
                 ..LoopState::default()
@@ -146,7 +145,7 @@ impl Run<'_> {
     fn is_done(&mut self) -> bool {
         // A loop that is always busy never waits, and would otherwise miss the request to stop.
         self.stopping = self.stopping || self.stop.as_mut().now_or_never().is_some();
-        self.is_over() && self.running.is_empty() && self.state.finished.is_empty()
+        self.is_over() && self.requests.is_empty() && self.state.finished.is_empty()
     }
 
     /// Takes one step, while the running attempts go on.
@@ -170,6 +169,10 @@ impl Run<'_> {
         } else {
             self.scope.window()
         };
+        if over {
+            self.requests.stop(&mut self.state);
+        }
+        let whole_selection = self.scope.whole_selection();
         let mut connection = self.state.connection.take();
         let outcome = {
             let claim_requests = match over {
@@ -183,6 +186,7 @@ impl Run<'_> {
                 results: &results,
                 claim_requests: &claim_requests,
                 selection: selected.as_deref(),
+                whole_selection: whole_selection.as_deref(),
                 clock_offset,
                 is_row_by_row: self.state.is_row_by_row,
                 horizon: horizons.fold(FAR, Duration::max),
@@ -196,9 +200,12 @@ impl Run<'_> {
             loop {
                 tokio::select! {
                     biased;
-                    () = &mut self.stop, if !self.stopping => self.stopping = true,
+                    () = &mut self.stop, if !self.stopping => {
+                        self.stopping = true;
+                        self.requests.stop(&mut self.state);
+                    }
                     outcome = &mut step => break outcome,
-                    Some(attempt) = self.running.next(), if !self.running.is_empty() => self.state.note_finished(relay, self.scope, attempt),
+                    Some(attempt) = self.requests.running.next(), if !self.requests.running.is_empty() => self.requests.note_finished(&mut self.state, self.scope, attempt),
                 }
             }
         };
@@ -231,11 +238,15 @@ impl Run<'_> {
         let (relay, state) = (self.relay, &mut self.state);
         state.failed_steps = 0;
         state.failing_since = None;
-        self.has_given_up_database.store(false, Ordering::Relaxed);
+        self.requests
+            .signals
+            .has_given_up_database
+            .store(false, Ordering::Relaxed);
         state.is_row_by_row = !outcome.unwritable.is_empty();
         let now = relay.clock.elapsed();
         let took = now.saturating_sub(began);
-        let due_in = outcome.next_due_in;
+        state.last_step = took;
+        let (due_in, has_database_changed) = (outcome.next_due_in, outcome.has_database_changed);
         let wait = match (outcome.has_more_work, state.is_row_by_row) {
             // An unwritable row stays due, so without a pause the loop would spin.
             (_, true) => LONGEST_PAUSE,
@@ -279,34 +290,35 @@ impl Run<'_> {
             Some(failure) => relay.observer.troubled(&failure.error()),
             None => relay.observer.stepped(&StepTaken {
                 took,
-                under_way: state.claimed.len(),
+                under_way: state
+                    .claimed
+                    .len()
+                    .saturating_sub(state.traffic.values().map(|it| it.waiting).sum()),
             }),
         }
-        for claim in claims {
-            let Some(transport) = relay.transports.get(&claim.target) else {
+        for run in claims {
+            let Some(transport) = relay.transports.get(&run.first.target) else {
                 continue;
             };
-            let policy = if self.scope.includes(claim.id) {
-                &relay.policy
-            } else {
-                self.policy_of_others
+            let context = AttemptContext {
+                transport: &**transport,
+                policy: match self.scope.includes(run.first.id) {
+                    true => &relay.policy,
+                    false => self.policy_of_others,
+                },
+                claimed: began,
+                known_restore: self.known_restore(&run.first.target),
+                signals: self.requests.signals,
             };
-            self.state.slow_requests += usize::from(transport.schedule().is_some());
-            let known_restore = self.known_restore(&claim.target);
-            let attempt = relay.attempt(
-                claim,
-                &**transport,
-                policy,
-                began,
-                known_restore,
-                self.has_given_up_database,
-            );
-            self.running.push(
-                attempt
-                    .map(|attempt| FinishedRequest::Attempt(Box::new(attempt)))
-                    .boxed(),
-            );
+            self.requests.add(&mut self.state, run, context);
         }
+        self.requests.give_back_old(&mut self.state, has_database_changed);
+        if self.is_over() {
+            self.requests.stop(&mut self.state);
+        }
+        // After a step without results, attempts that hang may be taking most slots.
+        let fewest = if finished.is_empty() { |_| 1 } else { a_quarter };
+        self.requests.begin_waiting(&mut self.state, fewest);
         NextStep {
             wait,
             gather: gather_after(took, relay.outbox.file().is_some()),

@@ -1,7 +1,7 @@
 //! Applies the outcome of a step to the loop's state and its selection, and tells the observer.
 
 use super::state::LoopState;
-use crate::outbox::step::{Claim, StepOutcome};
+use crate::outbox::step::{ClaimedRun, StepOutcome};
 use crate::outbox::{OutboxError, State};
 use crate::relay::Relay;
 use crate::relay::attempt::FinishedAttempt;
@@ -18,7 +18,7 @@ impl Relay {
         selected: Option<&[i64]>,
         finished: &[FinishedAttempt],
         mut outcome: StepOutcome,
-    ) -> Vec<Claim> {
+    ) -> Vec<ClaimedRun> {
         for attempt in finished {
             let update = &attempt.result.update;
             state.claimed.remove(&update.id);
@@ -30,7 +30,7 @@ impl Relay {
                 row.name = Some((attempt.target.clone(), attempt.key.clone()));
             } else if !outcome.settled.contains(&update.id) {
                 // A receipt often overtakes the answer to its request, and ends the claim.
-                if !attempt.awaits_receipt() {
+                if !attempt.awaits_receipt() && !attempt.is_given_back {
                     self.observer.taken_over(&attempt.target, &attempt.key);
                 }
             } else if update.state != State::Pending {
@@ -57,7 +57,7 @@ impl Relay {
             });
         }
         self.report_unwritable(state, scope, &outcome);
-        for claim in &outcome.claims {
+        for claim in outcome.runs.iter().flat_map(ClaimedRun::claims) {
             state.claimed.insert(claim.id);
             if let Some(traffic) = state.traffic.get_mut(&claim.target) {
                 traffic.under_way += 1;
@@ -73,6 +73,11 @@ impl Relay {
             for attempt in finished.iter().filter(|attempt| attempt.is_kept) {
                 selection.give_up(attempt.result.update.id);
             }
+            for update in finished.iter().map(|attempt| &attempt.result.update) {
+                if update.state == State::Delivered && outcome.settled.contains(&update.id) {
+                    selection.note_delivered(update.id);
+                }
+            }
             let now = self.clock.elapsed();
             let patience = self.policy.patience(&self.limits);
             let given_up = state
@@ -84,7 +89,7 @@ impl Relay {
             let waits = (self.limits.max_delay, patience);
             selection.note_progress(selected, &outcome.progress, &state.claimed, &given_up, waits);
         }
-        outcome.claims
+        outcome.runs
     }
 
     /// Reports each unwritable row once. A later step tries it again, but a selection does not wait for that.

@@ -49,7 +49,9 @@ impl Run<'_> {
             {
                 self.state.slow_requests += 1;
                 let probe = relay.probe(target, &**transport);
-                self.running.push(probe.map(FinishedRequest::Probe).boxed());
+                self.requests
+                    .running
+                    .push(probe.map(FinishedRequest::Probe).boxed());
             }
         }
     }

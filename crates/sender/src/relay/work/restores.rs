@@ -90,7 +90,7 @@ impl Run<'_> {
                     known: known.ok().flatten(),
                 })
             });
-            self.running.push(finished.boxed());
+            self.requests.running.push(finished.boxed());
         }
         next_in.into_iter().min()
     }

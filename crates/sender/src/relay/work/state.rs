@@ -33,6 +33,8 @@ pub(super) struct LoopState {
     /// How many running requests may take minutes: probes, restore checks, and attempts to targets with their own
     /// schedule. The results of quick attempts do not wait for these.
     pub(super) slow_requests: usize,
+    /// How long the last step took.
+    pub(super) last_step: Duration,
     /// How many steps in a row have failed.
     pub(super) failed_steps: u32,
     /// When the first of those steps failed.
@@ -45,27 +47,38 @@ pub(super) struct LoopState {
 
 /// A request to a partner that has ended.
 pub(super) enum FinishedRequest {
-    Attempt(Box<FinishedAttempt>),
+    /// The results for the claims of one run.
+    Attempts(Vec<FinishedAttempt>),
     Probe(FinishedProbe),
     RestoreCheck(FinishedRestoreCheck),
 }
 
 impl LoopState {
-    /// Keeps a finished request for the next step. An attempt's answer changes its target's pause and limit at once.
+    /// Keeps a finished request for the next step.
     pub(super) fn note_finished(&mut self, relay: &Relay, scope: &mut Scope, request: FinishedRequest) {
-        let mut attempt = match request {
-            FinishedRequest::Attempt(attempt) => *attempt,
+        match request {
+            FinishedRequest::Attempts(attempts) => {
+                if let Some(traffic) = attempts.first().and_then(|it| self.traffic.get_mut(&it.target)) {
+                    traffic.sending -= 1;
+                    traffic.runs -= usize::from(attempts.len() > 1);
+                }
+                for attempt in attempts {
+                    self.note_attempt(relay, scope, attempt);
+                }
+            }
             FinishedRequest::Probe(probe) => {
                 self.slow_requests = self.slow_requests.saturating_sub(1);
                 self.finished_probes.push(probe);
-                return;
             }
             FinishedRequest::RestoreCheck(check) => {
                 self.slow_requests = self.slow_requests.saturating_sub(1);
                 self.restore_checks.push(check);
-                return;
             }
-        };
+        }
+    }
+
+    /// An attempt's answer changes its target's pause and limit at once.
+    fn note_attempt(&mut self, relay: &Relay, scope: &mut Scope, mut attempt: FinishedAttempt) {
         if let Some(watch) = self.restores.get_mut(&attempt.target) {
             watch.note_attempt(
                 &attempt,
@@ -87,7 +100,10 @@ impl LoopState {
                 changes.for_each(|change| relay.observer.target_changed(&attempt.target, &change));
             }
             match attempt.signal {
-                Some(TargetSignal::Working) => traffic.delivered(),
+                Some(TargetSignal::Working) => {
+                    traffic.delivered();
+                    traffic.pace.note_taken(relay.clock.elapsed());
+                }
                 Some(TargetSignal::Failing(failure)) => {
                     let failure = failure_for_scope(failure, scope, id);
                     let now = relay.clock.elapsed();
@@ -116,6 +132,16 @@ impl LoopState {
             }
         }
         self.finished.push(attempt);
+    }
+
+    /// Whether a target neither pauses nor awaits the resend after a restore.
+    pub(super) fn takes_messages(&self, target: &str, now: Duration) -> bool {
+        let is_paused = |it: &Traffic| it.state().pause.paused_until(now).is_some();
+        !self
+            .restores
+            .get(target)
+            .is_some_and(RestoreWatch::holds_messages)
+            && !self.traffic.get(target).is_none_or(is_paused)
     }
 
     /// The time until the relay may send to a paused target again, or probe one.

@@ -22,14 +22,15 @@ impl Run<'_> {
         let mut gathering = false;
         loop {
             // Attempts often end together, and then share a step.
-            while let Some(Some(attempt)) = self.running.next().now_or_never() {
-                self.state.note_finished(relay, self.scope, attempt);
+            while let Some(Some(attempt)) = self.requests.running.next().now_or_never() {
+                self.requests.note_finished(&mut self.state, self.scope, attempt);
             }
             let over = self.is_over();
             if over {
                 self.abort_restore_checks();
+                self.requests.stop(&mut self.state);
             }
-            let (finished, running) = (self.state.finished.len(), self.running.len());
+            let (finished, running) = (self.state.finished.len(), self.requests.running.len());
             if !failing {
                 // The answers of quick targets do not wait for those of slow ones.
                 let expected = match self.state.finished.last() {
@@ -53,7 +54,7 @@ impl Run<'_> {
             tokio::select! {
                 biased;
                 () = &mut self.stop, if !self.stopping => self.stopping = true,
-                Some(attempt) = self.running.next(), if running > 0 => self.state.note_finished(relay, self.scope, attempt),
+                Some(attempt) = self.requests.running.next(), if running > 0 => self.requests.note_finished(&mut self.state, self.scope, attempt),
                 () = &mut timer => return,
                 () = relay.outbox.woken(), if !failing && !over => {
                     if running == self.state.slow_requests {
@@ -76,7 +77,7 @@ impl Run<'_> {
             tokio::select! {
                 biased;
                 () = &mut self.stop => self.stopping = true,
-                Some(attempt) = self.running.next(), if !self.running.is_empty() => self.state.note_finished(relay, self.scope, attempt),
+                Some(attempt) = self.requests.running.next(), if !self.requests.running.is_empty() => self.requests.note_finished(&mut self.state, self.scope, attempt),
                 () = &mut timer => return,
             }
         }
