@@ -216,9 +216,10 @@ bench-spool FILES="10000":
     cargo build --profile dist -p storybus-cli --no-default-features
     bench/spool.py target/dist/storybus {{ FILES }}
 
-# A relay whose PostgreSQL is far away, next to pg-boss; FOLDER has had `npm install pg-boss@10`
-bench-distance FOLDER: (ci "program")
-    bench/distance.py target/quick/storybus {{ FOLDER }}
+# A relay whose PostgreSQL is far away, next to pg-boss; FOLDER has had `npm install pg-boss@12`
+bench-distance FOLDER:
+    cargo build --profile dist -p storybus-cli --no-default-features
+    bench/distance.py target/dist/storybus {{ FOLDER }}
 
 # A relay that takes so many rows from MariaDB or MySQL, and its idle cost; takes a quarter of an hour and 5 GB
 bench-table ROWS="1000000":

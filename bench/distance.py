@@ -1,19 +1,23 @@
 #!/usr/bin/env python3
 """Measures a relay whose PostgreSQL is 0, 1 and 20 ms away, next to pg-boss. It needs Linux.
 
-    bench/distance.py PROGRAM FOLDER
+    bench/distance.py PROGRAM FOLDER [ROUNDS]
 
-In FOLDER, run `npm install pg-boss@10` first. Both deliver the same snapshots to one bus, with 64
-under way. The time is from the first delivery to the last, as their own tables have it.
+In FOLDER, run `npm install pg-boss@12` first. Both deliver the same snapshots to one bus, in
+batches. The time is from the first attempt to the last settlement, as their own tables have it.
 """
 
-import asyncio
+import contextlib
 import json
 import os
+import queue
+import socket
+import statistics
 import subprocess
 import sys
 import tempfile
 import threading
+import time
 import uuid
 from collections.abc import Callable
 from pathlib import Path
@@ -23,37 +27,63 @@ sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "tools"))
 from devtools.servers import postgres, postgres_program, serving
 
 PROGRAM, NODE_FOLDER = (Path(it).resolve() for it in sys.argv[1:3])
+ROUNDS = int(sys.argv[3]) if len(sys.argv) > 3 else 3
 WORKER = (Path(__file__).parent / "peers/pg-boss.mjs").read_text()
-ROUND_TRIPS = [0, 0.001, 0.020]
-MESSAGES, OF_ONE_STORY = 2000, 100
-LOOP = asyncio.new_event_loop()
+DELAYS = [0, 0.001, 0.020]
+MESSAGES, OF_ONE_STORY = 10_000, 500
 
 
-def distant(server: str, round_trip: float) -> str:
-    """The address of the same server through a proxy that delays each direction."""
-    port = urlsplit(server).port
+def in_background(work: Callable[..., None], *args: object) -> None:
+    """Runs a function in a thread that ends with the program."""
+    threading.Thread(target=work, args=args, daemon=True).start()
 
-    async def carry(source: asyncio.StreamReader, sink: asyncio.StreamWriter) -> None:
-        while data := await source.read(1 << 20):
-            LOOP.call_later(round_trip / 2, sink.write, data)
-        LOOP.call_later(round_trip, sink.close)
 
-    async def serve(client_in: asyncio.StreamReader, client_out: asyncio.StreamWriter) -> None:
-        server_in, server_out = await asyncio.open_connection("127.0.0.1", port)
-        both = carry(client_in, server_out), carry(server_in, client_out)
-        await asyncio.gather(*both, return_exceptions=True)
+def carry(source: socket.socket, sink: socket.socket, delay: float) -> None:
+    """Copies one direction of a connection, each part so much later."""
+    parts: queue.SimpleQueue[tuple[float, bytes]] = queue.SimpleQueue()
 
-    if not round_trip:
+    def send() -> None:
+        with contextlib.suppress(OSError):
+            for due, data in iter(parts.get, (0, b"")):
+                time.sleep(max(0, due - time.monotonic()))
+                sink.sendall(data)
+            sink.shutdown(socket.SHUT_WR)
+
+    in_background(send)
+    with contextlib.suppress(OSError):
+        while data := source.recv(1 << 20):
+            parts.put((time.monotonic() + delay, data))
+    parts.put((0, b""))
+
+
+def distant(server: str, delay: float) -> str:
+    """The address of the same server through a proxy that delays the requests."""
+    if not delay:
         return server
-    starting = asyncio.start_server(serve, "127.0.0.1", 0)
-    proxy = asyncio.run_coroutine_threadsafe(starting, LOOP).result()
-    return server.replace(f":{port}", f":{proxy.sockets[0].getsockname()[1]}")
+    port, listener = urlsplit(server).port, socket.create_server(("127.0.0.1", 0))
+
+    def accept() -> None:
+        while True:
+            client, database = listener.accept()[0], socket.create_connection(("127.0.0.1", port))
+            for it in client, database:
+                it.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            in_background(carry, client, database, delay)
+            in_background(carry, database, client, 0)
+
+    in_background(accept)
+    return server.replace(f":{port}", f":{listener.getsockname()[1]}")
 
 
 def sql(database: str, statement: str) -> str:
     """The answer of a statement."""
     psql = [str(postgres_program("psql")), database, "-XAtq", "--set=ON_ERROR_STOP=1"]
     return subprocess.check_output(psql, input=statement, text=True)
+
+
+def round_trip(server: str) -> float:
+    """The median time of an empty query, in milliseconds."""
+    lines = sql(f"{server}/postgres", "\\timing on\n" + "SELECT;\n" * 50).splitlines()
+    return statistics.median(float(it.split()[1]) for it in lines if it.startswith("Time:"))
 
 
 def snapshots(count: int, stories: int) -> list[tuple[str, str, str]]:
@@ -68,6 +98,14 @@ def snapshots(count: int, stories: int) -> list[tuple[str, str, str]]:
     return rows
 
 
+def rate(database: str, count: int, query: str) -> float:
+    """Messages a second, from a query for their number and their milliseconds."""
+    delivered, milliseconds = map(float, sql(database, query).split("|"))
+    if delivered != count:
+        sys.exit(f"only {delivered:.0f} of {count} messages were delivered")
+    return 1000 * count / milliseconds
+
+
 def relay(near: str, far: str, count: int, stories: int) -> float:
     """Messages a second."""
     subprocess.check_output([PROGRAM, "outbox", "migrate", "--outbox", near])
@@ -75,60 +113,65 @@ def relay(near: str, far: str, count: int, stories: int) -> float:
         f"('bus', '{key}', '{story}', '\\x{text.encode().hex()}')"
         for key, story, text in snapshots(count, stories)
     )
-    sql(near, f"INSERT INTO sender_log (target, key, order_group, payload) VALUES {values}")
+    sql(near, f"INSERT INTO sender_log (target, key, order_group, payload) VALUES {values}; ANALYZE")
     flags = ["--no-listen", "--until-empty", "--log=error", "--outbox", far]
     subprocess.check_output([str(PROGRAM), "relay", *flags])
-    times = sql(near, "SELECT finished_at FROM sender_log WHERE state = 'delivered'")
-    return rate(times, count)
+    span = "max(finished_at) - min(first_attempt_at)"
+    return rate(near, count, f"SELECT count(*), {span} FROM sender_log WHERE state = 'delivered'")
 
 
-def pg_boss(near: str, far: str, mode: str) -> float:
+def pg_boss(near: str, far: str, policy: str, workers: int) -> float:
     """Messages a second."""
-    lines = "\n".join(text for _, _, text in snapshots(MESSAGES, MESSAGES))
-    command = ["node", "--input-type=module", "--eval", WORKER, near, far, mode]
+    count, stories = (MESSAGES, MESSAGES) if policy == "standard" else (OF_ONE_STORY, 1)
+    command = ["node", "--input-type=module", "--eval", WORKER, near, far, policy, str(workers)]
     with tempfile.TemporaryFile("w+") as file:
-        file.write(lines)
+        file.write("\n".join(text for _, _, text in snapshots(count, stories)))
         file.seek(0)
         subprocess.run(command, stdin=file, cwd=NODE_FOLDER, check=True, timeout=300)
-    completed = "extract(epoch FROM completed_on) * 1000 FROM pgboss.job WHERE state = 'completed'"
-    return rate(sql(near, f"SELECT {completed} AND name = 'bus'"), MESSAGES)
-
-
-def rate(milliseconds: str, count: int) -> float:
-    """Deliveries a second after the first ones."""
-    times = sorted(map(float, milliseconds.split()))
-    if len(times) != count:
-        sys.exit(f"only {len(times)} of {count} messages were delivered")
-    return 1000 * sum(time > times[0] for time in times) / (times[-1] - times[0])
+    span = "extract(epoch FROM max(completed_on) - min(started_on)) * 1000"
+    jobs = "pgboss.job WHERE state = 'completed' AND name = 'bus'"
+    return rate(near, count, f"SELECT count(*), {span} FROM {jobs}")
 
 
 WORK: dict[str, Callable[[str, str], float]] = {
     "storybus": lambda near, far: relay(near, far, MESSAGES, MESSAGES),
-    "pg-boss, `work`": lambda near, far: pg_boss(near, far, "work"),
-    "pg-boss, `fetch` and `complete` in a loop": lambda near, far: pg_boss(near, far, "loop"),
-    "storybus, one story in order": lambda near, far: relay(near, far, OF_ONE_STORY, 1),
+    "pg-boss": lambda near, far: pg_boss(near, far, "standard", 1),
+    "pg-boss, `localConcurrency: 4`": lambda near, far: pg_boss(near, far, "standard", 4),
+    "one story: storybus": lambda near, far: relay(near, far, OF_ONE_STORY, 1),
+    "one story: pg-boss, `key_strict_fifo`": lambda near, far: pg_boss(
+        near, far, "key_strict_fifo", 1
+    ),
 }
+
+
+def measure(work: Callable[[str, str], float], near: str, far: str) -> float:
+    """One round, with a new database and a new bus."""
+    database = f"run_{uuid.uuid4().hex}"
+    sql(f"{near}/postgres", f"CREATE DATABASE {database}")
+    with (
+        tempfile.TemporaryDirectory(dir=PROGRAM.parent) as folder,
+        serving(PROGRAM, Path(folder), "--demo", "--log=error"),
+    ):
+        os.environ["STORYBUS_CREDENTIALS"] = f"{folder}/storybus-data/credentials.json"
+        result = work(f"{near}/{database}", f"{far}/{database}")
+    sql(f"{near}/postgres", f"DROP DATABASE {database} WITH (FORCE)")
+    return result
 
 
 def main() -> None:
     """Prints the table."""
-    threading.Thread(target=LOOP.run_forever, daemon=True).start()
-    with (
-        tempfile.TemporaryDirectory(dir=PROGRAM.parent) as folder,
-        serving(PROGRAM, Path(folder), "--demo", "--log=error"),
-        postgres(syncs=True) as server,
-    ):
-        os.environ["STORYBUS_CREDENTIALS"] = f"{folder}/storybus-data/credentials.json"
-        print("| messages a second |", *(f"{it * 1000:.0f} ms |" for it in ROUND_TRIPS))
-        print("|---" * (len(ROUND_TRIPS) + 1) + "|")
-        for name, work in WORK.items():
-            rates = []
-            for round_trip in ROUND_TRIPS:
-                database = f"run_{uuid.uuid4().hex}"
-                sql(f"{server}/postgres", f"CREATE DATABASE {database}")
-                far = distant(server, round_trip)
-                rates.append(work(f"{server}/{database}", f"{far}/{database}"))
-            print(f"| {name} |", *(f"{it:,.0f} |" for it in rates), flush=True)
+    with postgres(syncs=True) as server:
+        addresses = [distant(server, delay) for delay in DELAYS]
+        rates: dict[tuple[str, str], list[float]] = {}
+        print("| messages a second |", *(f"{round_trip(it):.1f} ms |" for it in addresses))
+        print("|---" * (len(DELAYS) + 1) + "|", flush=True)
+        # The senders take turns, so that a change of the machine's speed affects them alike.
+        for far in addresses * ROUNDS:
+            for name, work in WORK.items():
+                rates.setdefault((name, far), []).append(measure(work, server, far))
+        for name in WORK:
+            medians = (statistics.median(rates[name, far]) for far in addresses)
+            print(f"| {name} |", *(f"{it:,.0f} |" for it in medians))
 
 
 if __name__ == "__main__":

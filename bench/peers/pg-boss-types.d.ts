@@ -13,14 +13,13 @@ declare module "node:process" {
 declare module "pg-boss" {
   export type Job = { id: string; data: { body: string } };
 
-  export default class PgBoss {
-    constructor(database: string);
+  export class PgBoss {
+    constructor(options: { connectionString: string; openTelemetry: { enabled: boolean } });
     start(): Promise<PgBoss>;
-    createQueue(name: string): Promise<void>;
-    insert(jobs: { name: string; data: Job["data"] }[]): Promise<void>;
+    stop(): Promise<void>;
+    getDb(): { executeSql(text: string): Promise<unknown> };
+    createQueue(name: string, options: { policy: string }): Promise<void>;
+    insert(name: string, jobs: { data: Job["data"]; singletonKey?: string }[]): Promise<unknown>;
     work(name: string, options: object, handler: (jobs: Job[]) => Promise<unknown>): Promise<string>;
-    fetch(name: string, options: { batchSize: number }): Promise<Job[]>;
-    complete(name: string, ids: string[]): Promise<void>;
-    getQueueSize(name: string, options: { before: string }): Promise<number>;
   }
 }

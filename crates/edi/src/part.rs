@@ -25,17 +25,16 @@ impl Part {
             .with("Content-Transfer-Encoding", encoding)
     }
 
-    pub(crate) fn multipart(content_type: &str, parts: [&[u8]; 2]) -> Self {
+    /// Builds a multipart entity around the first part, which is not copied.
+    pub(crate) fn multipart(content_type: &str, mut body: Vec<u8>, second: &[u8]) -> Self {
         // Content cannot contain its own hash.
-        let [first, second] = parts.map(|part| PayloadHash::of(part).to_string());
-        let boundary = format!("storybus-{first:.24}{second:.24}");
-        let mut body = Vec::with_capacity(parts[0].len() + parts[1].len() + SPARE_BYTES);
-        for part in parts {
-            for piece in [b"--", boundary.as_bytes(), b"\r\n", part, b"\r\n"] {
-                body.extend_from_slice(piece);
-            }
-        }
-        body.extend_from_slice(format!("--{boundary}--\r\n").as_bytes());
+        let [first_hash, second_hash] = [&body, second].map(|part| PayloadHash::of(part).to_string());
+        let boundary = format!("storybus-{first_hash:.24}{second_hash:.24}");
+        body.reserve_exact(second.len() + SPARE_BYTES);
+        body.splice(..0, format!("--{boundary}\r\n").into_bytes());
+        body.extend_from_slice(format!("\r\n--{boundary}\r\n").as_bytes());
+        body.extend_from_slice(second);
+        body.extend_from_slice(format!("\r\n--{boundary}--\r\n").as_bytes());
         Self {
             headers: Vec::new(),
             body,

@@ -203,10 +203,11 @@ impl Wanted {
         let fields = Part::new("message/disposition-notification", "7bit", fields).to_bytes();
         let mut part = Part::multipart(
             "multipart/report; report-type=disposition-notification",
-            [&text, &fields],
+            text,
+            &fields,
         );
         if self.is_signed {
-            part = smime::sign(&part.to_bytes(), profile, self.digest, now)?;
+            part = smime::sign(part.into_bytes(), profile, self.digest, now)?;
         }
         Ok(part.addressed(profile, &id, now).to_bytes())
     }

@@ -54,7 +54,7 @@ pub(crate) fn build(
         // Without a request for a signed MDN no algorithm is named, and many partners take SHA-1.
         let may_be_sha1 = !profile.signed_receipt || profile.accepts.sha1;
         mics.extend((may_be_sha1 && digest != Digest::Sha1).then(|| Digest::Sha1.mic(&content)));
-        part = smime::sign(&content, profile, digest, now).map_err(failed)?;
+        part = smime::sign(content, profile, digest, now).map_err(failed)?;
     }
     if let Some(cipher) = profile.encrypt {
         let encrypted =

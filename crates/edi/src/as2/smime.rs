@@ -50,14 +50,14 @@ pub(super) fn compress(content: &[u8]) -> Part {
 }
 
 pub(super) fn sign(
-    content: &[u8],
+    content: Vec<u8>,
     profile: &Profile,
     digest: Digest,
     now: Millis,
 ) -> Result<Part, Unspecified> {
     // Some partners do not find a binary signature.
     let signature = base64_lines(
-        &signature::sign(content, &profile.keys.identity, digest, now)?,
+        &signature::sign(&content, &profile.keys.identity, digest, now)?,
         "\r\n",
     );
     let signature = Part::new(
@@ -70,7 +70,7 @@ pub(super) fn sign(
         "multipart/signed; protocol=\"application/pkcs7-signature\"; micalg={}",
         digest.name()
     );
-    Ok(Part::multipart(&content_type, [content, &signature.to_bytes()]))
+    Ok(Part::multipart(&content_type, content, &signature.to_bytes()))
 }
 
 /// Verifies a `multipart/signed` entity, and returns the bytes that the partner has signed, and its certificate.

@@ -53,18 +53,16 @@ pub(crate) fn build(
 
     let part = |content_type, id, body: Vec<u8>| {
         let part = Part::new(content_type, "binary", body);
-        part.with("Content-ID", format!("<{id}>")).to_bytes()
+        part.with("Content-ID", format!("<{id}>")).into_bytes()
     };
     let package = Part::multipart(
         &format!("{RELATED}; type=\"{SOAP_XML}\"; start=\"<{root_id}>\""),
-        [
-            &part(ENVELOPE_TYPE, &root_id, envelope.into()),
-            &part("application/octet-stream", &payload_id, encrypted),
-        ],
+        part(ENVELOPE_TYPE, &root_id, envelope.into()),
+        &part("application/octet-stream", &payload_id, encrypted),
     );
     Ok(NewRequest {
         protocol: Protocol::As4,
-        content: package.with("MIME-Version", "1.0").to_bytes(),
+        content: package.with("MIME-Version", "1.0").into_bytes(),
         signed: Some(Signed::Whole(compressed)),
         expected: Expected {
             wire_id,

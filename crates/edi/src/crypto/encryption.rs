@@ -10,7 +10,7 @@ use super::blocks::{decrypt_blocks, encrypt_blocks};
 use super::certificate::Certificate;
 use super::identity::Identity;
 use crate::format::ber::{
-    CONTEXT, IMPLICIT, INTEGER, NULL, OCTETS, OID, Reader, SEQUENCE, SET, der, identified,
+    CONTEXT, IMPLICIT, INTEGER, NULL, OCTETS, OID, Reader, SEQUENCE, SET, der, der_in_place, identified,
 };
 use crate::format::cms::{self, Envelope, Recipient};
 use crate::format::{Malformed, Parsed};
@@ -47,12 +47,12 @@ pub(crate) fn encrypt(
         ],
     );
     let algorithm = identified(cipher.oid(), &der(OCTETS, &[&iv]));
-    // Each assignment frees the previous copy of the content.
-    data = der(IMPLICIT, &[&data]);
-    data = der(SEQUENCE, &[&der(OID, &[cms::DATA]), &algorithm, &data]);
-    data = der(SEQUENCE, &[&version, &der(SET, &[&info]), &data]);
-    data = der(CONTEXT, &[&data]);
-    Ok(identified(cms::ENVELOPED, &data))
+    der_in_place(IMPLICIT, &[], &mut data);
+    der_in_place(SEQUENCE, &[&der(OID, &[cms::DATA]), &algorithm], &mut data);
+    der_in_place(SEQUENCE, &[&version, &der(SET, &[&info])], &mut data);
+    der_in_place(CONTEXT, &[], &mut data);
+    der_in_place(SEQUENCE, &[&der(OID, &[cms::ENVELOPED])], &mut data);
+    Ok(data)
 }
 
 pub(crate) struct Decrypted {

@@ -148,8 +148,22 @@ pub(crate) struct Algorithm<'a> {
 /// Encodes a value whose content is these parts.
 pub(crate) fn der(tag: u8, parts: &[&[u8]]) -> Vec<u8> {
     let length: usize = parts.iter().map(|part| part.len()).sum();
-    let mut out = Vec::with_capacity(length + 10);
-    out.push(tag);
+    let mut out = header(tag, length);
+    out.reserve_exact(length);
+    parts.iter().for_each(|part| out.extend_from_slice(part));
+    out
+}
+
+/// Does what [`der`] does for these parts and then `last`, without a second copy of `last`.
+pub(crate) fn der_in_place(tag: u8, parts: &[&[u8]], last: &mut Vec<u8>) {
+    let parts = parts.concat();
+    let front = [header(tag, parts.len() + last.len()), parts].concat();
+    last.reserve_exact(front.len());
+    last.splice(..0, front);
+}
+
+fn header(tag: u8, length: usize) -> Vec<u8> {
+    let mut out = vec![tag];
     if length < 0x80 {
         out.push(length as u8);
     } else {
@@ -157,7 +171,6 @@ pub(crate) fn der(tag: u8, parts: &[&[u8]]) -> Vec<u8> {
         out.push(0x80 | digits.len() as u8);
         out.extend_from_slice(digits);
     }
-    parts.iter().for_each(|part| out.extend_from_slice(part));
     out
 }
 

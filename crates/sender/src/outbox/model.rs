@@ -232,6 +232,7 @@ impl World {
             target: "bus",
             max_messages: slots,
             free_slots: slots,
+            is_busy: !settle.is_empty(),
             max_runs: 0,
             max_followers: 0,
             max_bytes: 1 << 20,

@@ -92,6 +92,7 @@ impl Found {
         RowUpdate {
             id: self.entry.id,
             fence: self.fence,
+            first_claim: None,
             next_fence: self.fence + 1,
             owner: self.owner.clone(),
             state: self.entry.state,

@@ -1,6 +1,6 @@
 //! How the databases carry the relay's statements out: by the indexes that are made for them, so that what waits costs nothing.
 
-use super::conn::{Arg, Sql};
+use super::conn::{Arg, Conn, Sql};
 use super::lock::{self, Lock};
 use super::{Filter, Outbox, State, operator};
 use super::{step, write};
@@ -11,7 +11,7 @@ fn statements() -> Vec<(&'static Sql, Vec<Arg<'static>>, &'static str)> {
     vec![
         (
             &step::DUE,
-            vec![Arg::Text("bus"), Arg::Int(1), Arg::Int(64)],
+            vec![Arg::Text("bus"), Arg::Int(64), Arg::Int(1)],
             "sender_log_due",
         ),
         (
@@ -28,6 +28,27 @@ fn statements() -> Vec<(&'static Sql, Vec<Arg<'static>>, &'static str)> {
             &step::PLACE_AHEAD,
             vec![Arg::Text("bus"), Arg::Int(256), Arg::Int(1)],
             "sender_log_new",
+        ),
+        (
+            &step::DUE_UNPLACED,
+            vec![Arg::Text("bus"), Arg::Int(64), Arg::Int(1)],
+            "sender_log_new",
+        ),
+        (
+            &step::DUE_UNPLACED,
+            vec![Arg::Text("bus"), Arg::Int(64), Arg::Int(1)],
+            "sender_log_line",
+        ),
+        (
+            &step::FOLLOWERS,
+            vec![
+                Arg::Text(r#"[[1, "1"]]"#),
+                Arg::Text("bus"),
+                Arg::Int(1),
+                Arg::Int(4),
+                Arg::Int(49),
+            ],
+            "sender_log_line",
         ),
         (&step::NEXT_DUE, vec![Arg::Text("bus")], "sender_log_due"),
         (&step::TARGETS, vec![], "sender_log_new"),
@@ -72,16 +93,8 @@ fn statements() -> Vec<(&'static Sql, Vec<Arg<'static>>, &'static str)> {
             BY_ID,
         ),
         (&write::WRITE, vec![IDS], BY_ID),
-        (
-            &write::MOVE_UP,
-            vec![Arg::Text(r#"[{"target": "bus", "group": "g"}]"#)],
-            "sender_log_line",
-        ),
-        (
-            &write::MOVE_UP,
-            vec![Arg::Text(r#"[{"target": "bus", "group": "g"}]"#)],
-            "sender_log_first",
-        ),
+        (&write::MOVE_UP, vec![Arg::Text("[[1]]")], "sender_log_line"),
+        (&write::MOVE_UP, vec![Arg::Text("[[1]]")], "sender_log_first"),
     ]
 }
 
@@ -94,19 +107,8 @@ fn outbox_is_file(plan: &[String]) -> bool {
         .any(|line| line.starts_with("SEARCH ") || line.starts_with("SCAN "))
 }
 
-async fn by_their_indexes(outbox: &Outbox) {
-    outbox.migrate().await.expect("migrated");
-    let mut own = outbox.connect().await.expect("connected");
-    let mut conn = own.conn();
-    // A backlog that no statistics know of yet.
-    conn.script(
-        "WITH RECURSIVE s(n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM s WHERE n < 20000)
-         INSERT INTO sender_log (target, key, order_group, payload) SELECT 'bus', n, n % 100, 'x' FROM s",
-        "INSERT INTO sender_log (target, key, order_group, payload) SELECT 'bus', n, n % 100, 'x' FROM generate_series(1, 20000) AS n",
-    )
-    .await
-    .expect("a backlog");
-    lock::begin(&mut conn, Lock::Relays).await.expect("begun");
+async fn check_plans(conn: &mut Conn<'_>) {
+    lock::begin(conn, Lock::Relays).await.expect("begun");
     for (sql, args, index) in statements() {
         let plan = conn.explain(sql, &args).await.expect("a plan");
         let index = match (index, outbox_is_file(&plan)) {
@@ -122,8 +124,28 @@ async fn by_their_indexes(outbox: &Outbox) {
                 || line.contains("sender_log_state")
         });
         assert!(!bad, "{plan:#?}");
+        // PostgreSQL must use the primary key to look rows up, and never to walk through them.
+        let walks = plan
+            .windows(2)
+            .any(|lines| lines[0].contains("sender_log_pkey") && !lines[1].contains("id = "));
+        assert!(!walks, "{plan:#?}");
     }
     conn.roll_back().await.expect("rolled back");
+}
+
+async fn by_their_indexes(outbox: &Outbox) {
+    outbox.migrate().await.expect("migrated");
+    let mut own = outbox.connect().await.expect("connected");
+    let mut conn = own.conn();
+    // A backlog that no statistics know of yet.
+    conn.script(
+        "WITH RECURSIVE s(n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM s WHERE n < 20000)
+         INSERT INTO sender_log (target, key, order_group, payload) SELECT 'bus', n, n % 100, 'x' FROM s",
+        "INSERT INTO sender_log (target, key, order_group, payload) SELECT 'bus', n, n % 100, 'x' FROM generate_series(1, 20000) AS n",
+    )
+    .await
+    .expect("a backlog");
+    check_plans(&mut conn).await;
     // An operator's lists read a part of an index, and of the table what they show.
     let group = Some(String::from("7"));
     let target = Some(String::from("bus"));
@@ -182,4 +204,20 @@ async fn on_sqlite() {
 async fn on_postgres() {
     let outbox = Outbox::open(&storybus_testpg::database().await).expect("an address");
     by_their_indexes(&outbox).await;
+}
+
+/// With these statistics, the primary key looks like the quickest way to a target's or a group's oldest message.
+#[tokio::test]
+async fn on_postgres_after_analyze() {
+    let one_story = "INSERT INTO sender_log (target, key, order_group, payload) SELECT 'bus', n, '1', 'x' FROM generate_series(1, 600) AS n;
+        UPDATE sender_log SET turn = CASE id WHEN 1 THEN 'first' ELSE 'waiting' END WHERE id < 257; ANALYZE sender_log";
+    let import = "INSERT INTO sender_log (target, key, payload, state, turn) SELECT 'bus', -n, 'x', 'delivered', NULL FROM generate_series(1, 15000) AS n;
+        INSERT INTO sender_log (target, key, order_group, payload) SELECT 'bus', n, n % 1000, 'x' FROM generate_series(1, 6000) AS n; ANALYZE sender_log";
+    for rows in [one_story, import] {
+        let outbox = Outbox::open(&storybus_testpg::database().await).expect("an address");
+        outbox.migrate().await.expect("migrated");
+        let mut own = outbox.connect().await.expect("connected");
+        own.conn().script("", rows).await.expect("the rows");
+        check_plans(&mut own.conn()).await;
+    }
 }

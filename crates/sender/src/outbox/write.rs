@@ -3,13 +3,12 @@
 //!
 //! Call these functions only in a transaction that [`super::lock::begin`] has begun.
 
-use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
 use serde::Serialize;
 use storybus_protocol::time::Millis;
 
-use super::conn::{Arg, Conn, Sql};
+use super::conn::{Arg, Conn, Reply, Sql, Statement};
 use super::{LastAnswer, State};
 
 /// A message's position in its order group, as the column `turn` has it. Only the placing writes `waiting`.
@@ -30,6 +29,10 @@ pub(crate) struct RowUpdate {
     pub(crate) fence: i64,
     /// The update applies only while this relay has the claim. It is empty for a row without a claim.
     pub(crate) owner: String,
+    /// For the result of a follower, the id and the fence of its run's first message. The update applies only while that
+    /// claim holds too. Otherwise a follower could be delivered while an earlier message is pending, and the resend after
+    /// a restore of the bus would reorder them.
+    pub(crate) first_claim: Option<(i64, i64)>,
     /// The fence afterwards. The result of a claim keeps it and any other write raises it, so the two can be told apart.
     pub(crate) next_fence: i64,
     pub(crate) state: State,
@@ -56,6 +59,7 @@ pub(super) static WRITE: LazyLock<Sql> = LazyLock::new(|| {
             lease_owner = NULL, lease_until = NULL
          FROM (SELECT CAST(value ->> 'id' AS BIGINT) AS of_id, CAST(value ->> 'fence' AS BIGINT) AS of_fence, value ->> 'owner' AS of_owner,
                 CAST(value ->> 'next_fence' AS BIGINT) AS to_fence,
+                CAST(value -> 'first_claim' ->> 0 AS BIGINT) AS first_id, CAST(value -> 'first_claim' ->> 1 AS BIGINT) AS first_fence,
                 value ->> 'state' AS to_state, value ->> 'turn' AS to_turn, CAST(value ->> 'attempts' AS BIGINT) AS to_attempts,
                 CAST(value ->> 'round_attempts' AS BIGINT) AS to_round_attempts, CAST(value ->> 'rounds_since' AS BIGINT) AS to_rounds_since,
                 CAST(value ->> 'round_renewals' AS BIGINT) AS to_renewals,
@@ -63,18 +67,20 @@ pub(super) static WRITE: LazyLock<Sql> = LazyLock::new(|| {
                 CAST(value ->> 'finished_at' AS BIGINT) AS to_finished_at, CAST(value ->> 'status' AS BIGINT) AS to_status,
                 value ->> 'outcome' AS to_outcome, value ->> 'rule' AS to_rule, value ->> 'detail' AS to_detail FROM {rows}) AS v
          WHERE id = v.of_id AND fence = v.of_fence AND COALESCE(lease_owner, '') = v.of_owner AND state || '' NOT IN ('delivered', 'refused')
-         RETURNING id, target, order_group, turn",
+           AND (v.first_id IS NULL OR v.first_fence = (SELECT f.fence FROM sender_log AS f WHERE f.id = v.first_id))
+         RETURNING id",
     )
 });
 
-/// Makes the unfinished message with the lowest id first, in each of the groups `$1` that has no first one. A message
-/// that is placed later has a higher id, unless it was resent after its group had gone on.
+/// Makes the unfinished message with the lowest id first, in the group of each of the ids `$1`, if that has no first
+/// one. A message that is placed later has a higher id, unless it was resent after its group had gone on.
 pub(super) static MOVE_UP: LazyLock<Sql> = LazyLock::new(|| {
     let line = unfinished_of_group("v.of_target", "v.of_group", "");
     Sql::new(&format!(
         "UPDATE sender_log SET turn = 'first'
          WHERE id {{in}} SELECT (SELECT l.id {line} LIMIT 1)
-                      FROM (SELECT value ->> 'target' AS of_target, value ->> 'group' AS of_group FROM {{rows}}) AS v {{end}}
+                      FROM (SELECT DISTINCT m.target AS of_target, m.order_group AS of_group FROM sender_log AS m
+                            WHERE m.id {{in}} SELECT CAST(value ->> 0 AS BIGINT) FROM {{rows}} {{end}}) AS v {{end}}
            AND NOT {HAS_FIRST}"
     ))
 });
@@ -95,40 +101,33 @@ pub(super) fn unfinished_of_group(target: &str, group: &str, condition: &str) ->
     )
 }
 
-/// One order group of a target.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
-pub(crate) struct OrderGroup {
-    pub(crate) target: String,
-    pub(crate) group: String,
-}
-
 /// Writes the rows that are still as they were read, and returns their ids.
 pub(crate) async fn write(conn: &mut Conn<'_>, updates: &[RowUpdate]) -> Result<Vec<i64>, sqlx::Error> {
-    if updates.is_empty() {
-        return Ok(Vec::new());
-    }
-    let rows = conn.rows(&WRITE, &[Arg::Text(&rows(updates))]).await?;
-    let mut written = Vec::with_capacity(rows.len());
-    let mut groups = BTreeSet::new();
-    for row in rows {
-        written.push(row.int(0)?);
-        if let (Some(group), None) = (row.text_or_null(2)?, row.text_or_null(3)?) {
-            groups.insert(OrderGroup {
-                target: row.text(1)?,
-                group,
-            });
-        }
-    }
-    move_up(conn, &Vec::from_iter(groups)).await?;
-    Ok(written)
+    Ok(write_then(conn, updates, &[]).await?.0)
 }
 
-/// Gives each of these groups a first message, if it has none.
-pub(crate) async fn move_up(conn: &mut Conn<'_>, groups: &[OrderGroup]) -> Result<(), sqlx::Error> {
-    if !groups.is_empty() {
-        conn.defer(&MOVE_UP, &[Arg::Text(&rows(groups))]).await?;
-    }
-    Ok(())
+/// Does what [`write()`] does. It also runs the statements `then` in the same round trip, and returns their replies.
+pub(super) async fn write_then(
+    conn: &mut Conn<'_>,
+    updates: &[RowUpdate],
+    then: &[Statement<'_>],
+) -> Result<(Vec<i64>, Vec<Reply>), sqlx::Error> {
+    let leaving = Vec::from_iter(updates.iter().filter(|it| it.turn.is_none()).map(|it| [it.id]));
+    let lists = [rows(updates), rows(&leaving)];
+    let args = lists.each_ref().map(|list| [Arg::Text(list)]);
+    let mut statements: Vec<Statement<'_>> = Vec::new();
+    statements.extend((!updates.is_empty()).then_some((&*WRITE, &args[0][..])));
+    statements.extend((!leaving.is_empty()).then_some((&*MOVE_UP, &args[1][..])));
+    let mut replies = conn.batch(&[&statements, then].concat()).await?;
+    let later = replies.split_off(statements.len());
+    let written = replies.iter().flat_map(|reply| &reply.rows).map(|row| row.int(0));
+    Ok((written.collect::<Result<_, _>>()?, later))
+}
+
+/// Gives the group of each of these messages a first one, if it has none.
+pub(crate) async fn move_up(conn: &mut Conn<'_>, ids: impl Iterator<Item = i64>) -> Result<(), sqlx::Error> {
+    let ids = rows(&Vec::from_iter(ids.map(|id| [id])));
+    conn.defer(&MOVE_UP, &[Arg::Text(&ids)]).await
 }
 
 /// A list as one parameter.

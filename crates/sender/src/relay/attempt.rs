@@ -509,6 +509,7 @@ fn update(claim: &Claim, owner: &str) -> RowUpdate {
     RowUpdate {
         id: claim.id,
         fence: claim.fence,
+        first_claim: None,
         next_fence: claim.fence,
         owner: owner.to_owned(),
         state: State::Pending,

@@ -22,6 +22,7 @@ impl Relay {
         run: ClaimedRun,
         context: AttemptContext<'_>,
     ) -> Vec<FinishedAttempt> {
+        let first_claim = (run.first.id, run.first.fence);
         let mut left = VecDeque::from(run.followers);
         left.push_front(run.first);
         let mut finished = Vec::with_capacity(left.len());
@@ -39,7 +40,8 @@ impl Relay {
             let Some(claim) = left.pop_front() else {
                 break;
             };
-            let attempt = self.attempt(claim, &context, sent.pop_front()).await;
+            let mut attempt = self.attempt(claim, &context, sent.pop_front()).await;
+            attempt.result.update.first_claim = (!finished.is_empty()).then_some(first_claim);
             let is_delivered = attempt.result.update.state == State::Delivered;
             finished.push(attempt);
             if !is_delivered {

@@ -195,7 +195,7 @@ impl Conn<'_> {
         Ok(self.reply(sql, args).await?.written)
     }
 
-    async fn reply(&mut self, sql: &Sql, args: &[Arg<'_>]) -> Result<Reply, sqlx::Error> {
+    pub(super) async fn reply(&mut self, sql: &Sql, args: &[Arg<'_>]) -> Result<Reply, sqlx::Error> {
         let reply = self.batch(&[(sql, args)]).await?.pop();
         reply.ok_or(sqlx::Error::RowNotFound)
     }

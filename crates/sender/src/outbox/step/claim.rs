@@ -4,8 +4,8 @@ use storybus_protocol::time::Millis;
 
 use super::super::OutboxError;
 use super::super::byte_limit::MAX_BYTES;
-use super::super::conn::{Arg, Conn, Reply, Statement};
-use super::due::{DUE, DUE_AMONG, DUE_UNPLACED, DueMessage, NEWEST_UNTRIED};
+use super::super::conn::{Arg, Conn, Reply, Row, Statement};
+use super::due::{DUE, DUE_AMONG, DueMessage, FirstLook, NEWEST_UNTRIED};
 use super::followers::{self, FOLLOWERS};
 use super::lease::{ChosenMessage, claim_chosen, claim_row_by_row};
 use super::park::park;
@@ -19,27 +19,27 @@ struct RemainingRoom {
     runs: usize,
 }
 
-/// Does [`claim`] for several targets. They have no row in common, so their statements share round trips.
+/// Does [`claim`] for several targets, each with its known rows. They have no row in common, so their statements share round trips.
 pub(super) async fn claim_all(
     conn: &mut Conn<'_>,
     step: &StepRequest<'_>,
-    requests: &[&ClaimRequest<'_>],
+    requests: Vec<(&ClaimRequest<'_>, Vec<Row>)>,
     now: Millis,
     outcome: &mut StepOutcome,
 ) -> Result<(), OutboxError> {
     if step.is_row_by_row || requests.len() < 2 {
-        for request in requests {
-            claim(conn, step, request, now, None, outcome).await?;
+        for (request, known) in requests {
+            claim(conn, step, request, now, None, known, outcome).await?;
         }
         return Ok(());
     }
     // Each task gets a member of this transaction, and `rounds` sends the next statements of all tasks together.
     let (members, rounds) = conn.share(requests.len());
     let mut tasks = Vec::with_capacity(requests.len());
-    for (member, &request) in members.into_iter().zip(requests) {
+    for (member, (request, known)) in members.into_iter().zip(requests) {
         tasks.push(async move {
             let mut part = StepOutcome::default();
-            claim(&mut member.conn(), step, request, now, None, &mut part).await?;
+            claim(&mut member.conn(), step, request, now, None, known, &mut part).await?;
             Ok::<_, OutboxError>(part)
         });
     }
@@ -56,13 +56,15 @@ pub(super) async fn claim_all(
 
 /// Claims one target's due messages. While the request has room, it places new messages and looks again.
 ///
-/// With `candidates`, it claims only among those ids, and places nothing.
+/// With `candidates`, it claims only among those ids, and places nothing. `known` has the rows of a [`FirstLook`], if
+/// the step has already taken one.
 pub(super) async fn claim(
     conn: &mut Conn<'_>,
     step: &StepRequest<'_>,
     request: &ClaimRequest<'_>,
     now: Millis,
     candidates: Option<&[i64]>,
+    mut known: Vec<Row>,
     outcome: &mut StepOutcome,
 ) -> Result<(), OutboxError> {
     let mut room = RemainingRoom {
@@ -72,23 +74,19 @@ pub(super) async fn claim(
     };
     let target = Arg::Text(request.target);
     let place = [target, Arg::Int(count(PLACED_AT_ONCE))];
-    let mut newest = Vec::new();
     if request.prefers_newest && candidates.is_none() {
         conn.defer(&PLACE, &place).await?;
-        newest = conn.rows(&NEWEST_UNTRIED, &[target, Arg::Int(now.0)]).await?;
+        known = conn.rows(&NEWEST_UNTRIED, &[target, Arg::Int(now.0)]).await?;
     }
     for look in 0.. {
         let (time, limit) = (Arg::Int(now.0), Arg::Int(count(room.messages)));
         let rows = match candidates {
-            None if !newest.is_empty() => std::mem::take(&mut newest),
+            None if !known.is_empty() => std::mem::take(&mut known),
             None if look == 0 && !step.is_row_by_row => {
-                let unplaced = [target, limit, time];
-                let replies = conn
-                    .batch(&[(&DUE, &[target, time, limit]), (&DUE_UNPLACED, &unplaced)])
-                    .await?;
-                Vec::from_iter(replies.into_iter().flat_map(|it| it.rows).take(room.messages))
+                let look = FirstLook::new(request, now);
+                look.rows(conn.batch(&look.statements()).await?.into_iter())
             }
-            None => conn.rows(&DUE, &[target, time, limit]).await?,
+            None => conn.rows(&DUE, &[target, limit, time]).await?,
             Some(candidates) => {
                 conn.rows(&DUE_AMONG, &[Arg::Text(&ids(candidates)), target, time, limit])
                     .await?

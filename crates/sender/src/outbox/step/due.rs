@@ -5,8 +5,9 @@ use std::sync::LazyLock;
 use storybus_protocol::time::Millis;
 
 use super::super::LastAnswer;
-use super::super::conn::{Row, Sql};
+use super::super::conn::{Arg, Reply, Row, Sql, Statement};
 use super::placement::{OLDEST_NEW, position};
+use super::{ClaimRequest, count};
 
 /// The columns of a [`DueMessage`].
 pub(super) const COLUMNS: &str =
@@ -14,12 +15,12 @@ pub(super) const COLUMNS: &str =
     CAST(octet_length(payload) AS BIGINT), last_status, last_outcome, last_rule, last_detail, due_at, round_renewals,
     order_group";
 
-/// Reads up to `$3` messages of the target `$1` that can be claimed at the time `$2`. A message whose lease has ended is
+/// Reads up to `$2` messages of the target `$1` that can be claimed at the time `$3`. A message whose lease has ended is
 /// among them.
 pub(in crate::outbox) static DUE: LazyLock<Sql> = LazyLock::new(|| {
     Sql::new(&format!(
         "SELECT {COLUMNS} FROM sender_log
-         WHERE target = $1 AND turn = 'first' AND state = 'pending' AND due_at <= $2 ORDER BY due_at, id LIMIT $3"
+         WHERE target = $1 AND turn = 'first' AND state = 'pending' AND due_at <= $3 ORDER BY due_at, id LIMIT $2"
     ))
 });
 
@@ -51,6 +52,31 @@ pub(in crate::outbox) static DUE_AMONG: LazyLock<Sql> = LazyLock::new(|| {
            AND state || '' = 'pending' AND COALESCE(due_at, 0) <= $3 ORDER BY due_at, id LIMIT $4"
     ))
 });
+
+/// A step's first look at a target's due messages, the placed ones first.
+pub(super) struct FirstLook<'a> {
+    args: [Arg<'a>; 3],
+    limit: usize,
+}
+
+impl<'a> FirstLook<'a> {
+    pub(super) fn new(request: &ClaimRequest<'a>, now: Millis) -> Self {
+        let limit = request.max_messages;
+        let args = [Arg::Text(request.target), Arg::Int(count(limit)), Arg::Int(now.0)];
+        Self { args, limit }
+    }
+
+    pub(super) fn statements(&self) -> [Statement<'_>; 2] {
+        [(&DUE, &self.args), (&DUE_UNPLACED, &self.args)]
+    }
+
+    /// Takes the replies to its statements, and returns their rows.
+    pub(super) fn rows(&self, replies: impl Iterator<Item = Reply>) -> Vec<Row> {
+        let mut rows = Vec::from_iter(replies.take(2).flat_map(|reply| reply.rows));
+        rows.truncate(self.limit);
+        rows
+    }
+}
 
 /// A message whose claims have not counted as attempts gets ordinary ones once it has had this many. So a message that
 /// ends its relays is noticed, and a story whose runs keep breaking is not sent over and over.

@@ -48,6 +48,7 @@ mod placement;
 mod rewind;
 mod row_by_row;
 mod selection;
+mod survey;
 mod targets;
 
 use std::collections::{BTreeMap, BTreeSet, HashSet, VecDeque};
@@ -59,7 +60,8 @@ use serde::Serialize;
 use storybus_client::resend::KnownRestore;
 use storybus_protocol::time::Millis;
 
-use super::conn::{Arg, Conn, Sql};
+use self::survey::{Survey, SurveyResult};
+use super::conn::{Arg, Conn, Reply, Sql, Statement};
 use super::enqueue::parse_state;
 use super::evidence::{self, NewEvidence};
 use super::failover::FailoverWatch;
@@ -99,6 +101,8 @@ pub(crate) struct ClaimRequest<'a> {
     pub(crate) max_runs: usize,
     /// The most followers of one message.
     pub(crate) max_followers: usize,
+    /// Whether the step settles attempts of this target, so that more of its messages are likely to be due.
+    pub(crate) is_busy: bool,
     /// The most bytes to claim. One message is claimed even if it is larger.
     pub(crate) max_bytes: u64,
     /// How long the target recognises a key, less the time that an attempt may take. A message that has been in doubt
@@ -352,7 +356,7 @@ impl StepOutcome {
 pub(super) static SETTLED_BEFORE: LazyLock<Sql> = LazyLock::new(|| {
     Sql::new(
         "SELECT id, fence, state FROM sender_log
-         WHERE id IN (SELECT CAST(value ->> 'id' AS BIGINT) FROM {rows}) AND lease_owner IS NULL",
+         WHERE id {in} SELECT CAST(value ->> 'id' AS BIGINT) FROM {rows} {end} AND lease_owner IS NULL",
     )
 });
 
@@ -391,7 +395,11 @@ pub(crate) async fn step(
     let now = Millis(now).plus(step.clock_offset);
     let mut outcome = StepOutcome::default();
 
-    let receipts = settle(conn, step, now, &mut outcome).await?;
+    // What the step needs to know for its claims shares a round trip with the results.
+    let looks_early = step.selection.is_none() && !step.is_row_by_row && !step.claim_requests.is_empty();
+    let survey = looks_early.then(|| Survey::new(step.claim_requests, now));
+    let early_reads = survey.as_ref().map(Survey::statements).unwrap_or_default();
+    let (receipts, replies) = settle(conn, step, now, &early_reads, &mut outcome).await?;
 
     // Only an operator can say that the database was restored without a sign.
     let is_restored = false;
@@ -414,7 +422,13 @@ pub(crate) async fn step(
     match step.selection {
         Some(selected) => claim_selected(conn, step, selected, &requests, now, &mut outcome).await?,
         None if step.claim_requests.is_empty() => {}
-        None => claim_due(conn, step, &requests, now, &mut outcome).await?,
+        None => {
+            let found = match survey.filter(|_| outcome.rewound == 0) {
+                Some(survey) => survey.read(replies)?,
+                None => Survey::default().read(vec![conn.reply(&targets::TARGETS, &[]).await?])?,
+            };
+            claim_due(conn, step, &requests, now, found, &mut outcome).await?;
+        }
     }
 
     if outcome.settled.is_empty() && outcome.runs.is_empty() {
@@ -440,22 +454,27 @@ pub(crate) async fn step(
     Ok(outcome)
 }
 
-/// Writes the results of the finished attempts. Returns the bus's receipts among them, each with its message's id.
+/// Writes the results of the finished attempts. Returns the bus's receipts among them, each with its message's id,
+/// and the replies to the statements `then`, which a step that goes row by row does not have.
 async fn settle<'a>(
     conn: &mut Conn<'_>,
     step: &StepRequest<'a>,
     now: Millis,
+    then: &[Statement<'_>],
     outcome: &mut StepOutcome,
-) -> Result<Vec<(i64, &'a StoredReceipt)>, OutboxError> {
+) -> Result<(Vec<(i64, &'a StoredReceipt)>, Vec<Reply>), OutboxError> {
     let updates = Vec::from_iter(step.results.iter().map(|result| RowUpdate {
         due_at: now.plus(result.delay),
         finished_at: (result.update.state != State::Pending).then_some(now),
         ..result.update.clone()
     }));
-    outcome.settled = if step.is_row_by_row {
-        row_by_row::write(conn, &updates, &mut outcome.unwritable).await?
+    let replies = if step.is_row_by_row {
+        outcome.settled = row_by_row::write(conn, &updates, &mut outcome.unwritable).await?;
+        Vec::new()
     } else {
-        write::write(conn, &updates).await?.into_iter().collect()
+        let (written, replies) = write::write_then(conn, &updates, then).await?;
+        outcome.settled.extend(written);
+        replies
     };
     add_settled_before(conn, &updates, &mut outcome.settled).await?;
     keep_answers(conn, step, &outcome.settled, now).await?;
@@ -465,7 +484,7 @@ async fn settle<'a>(
         .filter(|it| outcome.settled.contains(&it.update.id));
     let receipts = Vec::from_iter(settled.filter_map(|it| Some((it.update.id, it.receipt.as_ref()?))));
     resends::keep_receipts(conn, &receipts, now.0).await?;
-    Ok(receipts)
+    Ok((receipts, replies))
 }
 
 /// Claims the selected messages that are first in their groups, and the first ones of the others' groups.
@@ -483,7 +502,7 @@ async fn claim_selected(
     }
     let candidates = selection::find_candidates(conn, selected, now, step.horizon, outcome).await?;
     for request in requests {
-        claim::claim(conn, step, request, now, Some(&candidates), outcome).await?;
+        claim::claim(conn, step, request, now, Some(&candidates), Vec::new(), outcome).await?;
     }
     Ok(())
 }
@@ -494,25 +513,27 @@ async fn claim_due(
     step: &StepRequest<'_>,
     requests: &[&ClaimRequest<'_>],
     now: Millis,
+    mut found: SurveyResult,
     outcome: &mut StepOutcome,
 ) -> Result<(), OutboxError> {
-    let backlogs = targets::backlogs(conn).await?;
     let mut due = Vec::new();
     for &request in requests {
-        let Some(backlog) = backlogs.get(request.target) else {
+        let Some(backlog) = found.backlogs.get(request.target) else {
             continue;
         };
         let mut due_in = backlog.due_in(now, request.horizon);
+        let mut known = found.due.remove(request.target).unwrap_or_default();
         if backlog.has_held && held::release(conn, request.target, now).await? {
+            known.clear();
             due_in = Some(Duration::ZERO);
         }
         match due_in {
-            Some(Duration::ZERO) => due.push(request),
+            Some(Duration::ZERO) => due.push((request, known)),
             Some(due_in) => outcome.note_due_in(due_in),
             None => {}
         }
     }
-    claim::claim_all(conn, step, &due, now, outcome).await
+    claim::claim_all(conn, step, due, now, outcome).await
 }
 
 /// Stores the partners' answers of the settled attempts.

@@ -25,7 +25,7 @@ pub(in crate::outbox) static NEXT_DUE: LazyLock<Sql> = LazyLock::new(|| {
 pub(in crate::outbox) static NEXT_DUE_AMONG: LazyLock<Sql> = LazyLock::new(|| {
     Sql::new(&format!(
         "SELECT min(due_at), max(due_at) FROM sender_log
-         WHERE id IN (SELECT CAST(value ->> 'id' AS BIGINT) FROM {{rows}}) AND COALESCE(target, '') = $2 AND COALESCE(turn, '') = 'first'
+         WHERE id {{in}} SELECT CAST(value ->> 'id' AS BIGINT) FROM {{rows}} {{end}} AND COALESCE(target, '') = $2 AND COALESCE(turn, '') = 'first'
            AND state || '' = 'pending' AND COALESCE(due_at, 0) < {UNTIL_RELEASED}"
     ))
 });
@@ -44,7 +44,7 @@ pub(in crate::outbox) static MOVE_EARLIER: LazyLock<Sql> = LazyLock::new(|| {
     Sql::new(&format!(
         "UPDATE sender_log SET due_at = CASE WHEN lease_owner IS NULL THEN $2 ELSE $4 END,
             lease_until = CASE WHEN lease_owner IS NULL THEN NULL ELSE $4 END
-         WHERE id IN (SELECT CAST(value ->> 'id' AS BIGINT) FROM {{rows}}) AND COALESCE(turn, '') = 'first' AND state || '' = 'pending'
+         WHERE id {{in}} SELECT CAST(value ->> 'id' AS BIGINT) FROM {{rows}} {{end}} AND COALESCE(turn, '') = 'first' AND state || '' = 'pending'
            AND COALESCE(due_at, 0) > $3 AND COALESCE(due_at, 0) < {UNTIL_RELEASED}"
     ))
 });

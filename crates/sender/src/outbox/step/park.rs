@@ -53,6 +53,7 @@ pub(super) async fn park(
     let updates = Vec::from_iter(messages.iter().map(|message| RowUpdate {
         id: message.id,
         fence: message.fence,
+        first_claim: None,
         next_fence: message.fence + 1,
         owner: message.owner.clone(),
         state: State::Parked,

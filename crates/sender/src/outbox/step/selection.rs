@@ -2,7 +2,6 @@
 //!
 //! It places those messages and the first ones of their groups. All other new messages stay for a running relay.
 
-use std::collections::HashSet;
 use std::sync::LazyLock;
 use std::time::Duration;
 
@@ -12,7 +11,7 @@ use super::super::OutboxError;
 use super::super::byte_limit::within_byte_limit;
 use super::super::conn::{Arg, Conn, Sql};
 use super::super::enqueue::parse_state;
-use super::super::write::{self, OrderGroup};
+use super::super::write;
 use super::held::HOLDS;
 use super::{Blocker, MessageProgress, StepOutcome, UNTIL_RELEASED, WHILE_HELD, ids};
 
@@ -20,8 +19,8 @@ use super::{Blocker, MessageProgress, StepOutcome, UNTIL_RELEASED, WHILE_HELD, i
 /// the index of new messages may have a whole backlog.
 pub(in crate::outbox) static PLACE_SELECTED: LazyLock<Sql> = LazyLock::new(|| {
     let new = "SELECT id FROM sender_log
-        WHERE id IN (SELECT CAST(value ->> 'id' AS BIGINT) FROM {rows}) AND COALESCE(turn, '') = 'new' AND COALESCE(order_group, '') = ''";
-    let update = |ids: &str| format!("UPDATE sender_log SET turn = 'first' WHERE id IN ({ids})");
+        WHERE id {in} SELECT CAST(value ->> 'id' AS BIGINT) FROM {rows} {end} AND COALESCE(turn, '') = 'new' AND COALESCE(order_group, '') = ''";
+    let update = |ids: &str| format!("UPDATE sender_log SET turn = 'first' WHERE id {{in}} {ids} {{end}}");
     Sql::each(&update(&within_byte_limit(new)), &update(new))
 });
 
@@ -53,18 +52,15 @@ pub(super) async fn find_candidates(
     let selected = ids(selected);
     conn.defer(&PLACE_SELECTED, &[Arg::Text(&selected)]).await?;
     let mut found = conn.rows(&SELECTED_PROGRESS, &[Arg::Text(&selected)]).await?;
-    let mut without_first = HashSet::new();
+    let mut without_first = Vec::new();
     for row in &found {
         let (position, group, first_id) = (row.text_or_null(2)?, row.text_or_null(4)?, row.int_or_null(5)?);
-        if let (Some(_), Some(group), None) = (position, group, first_id) {
-            without_first.insert(OrderGroup {
-                target: row.text(3)?,
-                group,
-            });
+        if let (Some(_), Some(_), None) = (position, group, first_id) {
+            without_first.push(row.int(0)?);
         }
     }
     if !without_first.is_empty() {
-        write::move_up(conn, &without_first.into_iter().collect::<Vec<_>>()).await?;
+        write::move_up(conn, without_first.into_iter()).await?;
         found = conn.rows(&SELECTED_PROGRESS, &[Arg::Text(&selected)]).await?;
     }
     let due_in = |due_at: i64| match now.until(Millis(due_at)) {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use storybus_protocol::time::Millis;
 
 use super::super::OutboxError;
-use super::super::conn::{Conn, Sql};
+use super::super::conn::{Row, Sql};
 use super::UNTIL_RELEASED;
 
 /// The body of a recursive query called `name`, which lists the targets of the rows for which `condition` holds. It
@@ -64,10 +64,10 @@ impl TargetBacklog {
     }
 }
 
-/// Reads the backlog of each target that has one.
-pub(super) async fn backlogs(conn: &mut Conn<'_>) -> Result<HashMap<String, TargetBacklog>, OutboxError> {
+/// The backlog of each target that has one, from the rows of [`TARGETS`].
+pub(super) fn backlogs(rows: &[Row]) -> Result<HashMap<String, TargetBacklog>, OutboxError> {
     let mut targets: HashMap<String, TargetBacklog> = HashMap::new();
-    for row in conn.rows(&TARGETS, &[]).await? {
+    for row in rows {
         let backlog = targets.entry(row.text(0)?).or_default();
         match (row.int_or_null(1)?, row.int_or_null(2)?) {
             (Some(first), Some(last)) => backlog.due = Some((Millis(first), Millis(last))),

@@ -61,6 +61,7 @@ impl Relay {
                         .saturating_sub(taken)
                         .min(free_slots + max_ahead),
                     free_slots,
+                    is_busy: count > 0,
                     max_runs: if max_followers > 0 {
                         MAX_RUNS.saturating_sub(traffic.runs)
                     } else {

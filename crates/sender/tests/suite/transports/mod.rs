@@ -14,5 +14,6 @@ mod moved;
 mod proxy;
 mod rest;
 mod retry_after;
+mod runs;
 mod support;
 mod token;
