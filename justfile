@@ -115,6 +115,7 @@ proof LENGTH="whole":
 # From a producer's transaction to a consumer while everything on the way fails: `whole` takes minutes, `hour` an hour and a half
 chaos LENGTH="whole":
     STORYBUS_CHAOS={{ LENGTH }} cargo test --no-default-features --test storybus -- --nocapture chaos::
+    STORYBUS_SEEDS=100 cargo test --no-default-features --test suite runs::simulation
 
 # Every consumer ends with the producer's last word: seeded runs of all parts, on one machine and on the local AWS stack
 last-word SEEDS="100" SEEDS_ON_AWS="5": (ci "program")

@@ -39,7 +39,7 @@ const PAUSE: Duration = Duration::from_secs(60);
 #[derive(Debug, Args)]
 #[command(after_help = HELP, mut_arg("tls_cert", |arg| arg.requires("receipts_listen").help(TLS_CERT)))]
 pub struct RelayArgs {
-    /// Send up to this many messages at once to each target, each of another order group
+    /// Send up to this many order groups at once to each target. A message without a group counts as one
     #[arg(long, value_name = "N", default_value_t = 64, value_parser = clap::value_parser!(u16).range(1..=1000))]
     concurrency: u16,
     /// Retry a message for this long before it is parked

@@ -9,8 +9,8 @@ use crate::relay::attempt::FinishedAttempt;
 
 /// The most messages that a step claims ahead. It holds the relays' lock meanwhile.
 const MAX_AHEAD_IN_A_STEP: usize = 2_000;
-/// The same on SQLite, where a step also holds up the application's writes.
-const MAX_AHEAD_IN_A_STEP_ON_A_FILE: usize = 64;
+/// The most that are claimed ahead at all on SQLite, where a step also holds up the application's writes.
+const MAX_AHEAD_ON_A_FILE: usize = 64;
 /// The most runs with followers that a bus has at a time. Each is a request, and a new AWS account has ten Lambda instances.
 const MAX_RUNS: usize = 4;
 /// A bus on AWS publishes a run's messages one after another, within the time limit of one request.
@@ -26,8 +26,8 @@ impl Relay {
     ) -> Vec<ClaimRequest<'_>> {
         let bytes_per_target = self.bytes / u64::try_from(self.transports.len().max(1)).unwrap_or(1);
         let max_ahead = match self.outbox.file() {
-            Some(_) => MAX_AHEAD_IN_A_STEP_ON_A_FILE,
-            None => MAX_AHEAD_IN_A_STEP,
+            Some(_) => MAX_AHEAD_ON_A_FILE,
+            None => usize::MAX,
         };
         self.transports
             .iter()
@@ -50,7 +50,7 @@ impl Relay {
                 // A claim is a doubt after a crash. Only a bus is sure to recognise the retry, and to keep a run in order.
                 let (ahead, max_followers) = match transport.bus() {
                     Some(_) => (
-                        traffic.claims_ahead(now, state.last_step),
+                        traffic.claims_ahead(now, state.last_step).min(max_ahead),
                         traffic.share_of(MAX_FOLLOWERS),
                     ),
                     None => (0, 0),
@@ -59,7 +59,7 @@ impl Relay {
                     target,
                     max_messages: (concurrency + ahead)
                         .saturating_sub(taken)
-                        .min(free_slots + max_ahead),
+                        .min(free_slots + MAX_AHEAD_IN_A_STEP),
                     free_slots,
                     is_busy: count > 0,
                     max_runs: if max_followers > 0 {

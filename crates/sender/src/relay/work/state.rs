@@ -144,6 +144,12 @@ impl LoopState {
             && !self.traffic.get(target).is_none_or(is_paused)
     }
 
+    /// Whether the target of each finished attempt has more claims that wait than there are results to settle.
+    pub(super) fn has_work_left(&self) -> bool {
+        let has_enough = |it: &Traffic| it.waiting > self.finished.len();
+        (self.finished.iter()).all(|attempt| self.traffic.get(&attempt.target).is_some_and(has_enough))
+    }
+
     /// The time until the relay may send to a paused target again, or probe one.
     pub(super) fn pause_ends_in(&self, now: Duration) -> Option<Duration> {
         let changes = self

@@ -8,7 +8,7 @@ use super::Run;
 
 /// How long the first attempt that ends waits for others that are still running, before a step settles it.
 const GATHER: Duration = Duration::from_millis(2);
-/// The longest such wait, which follows a step on a distant database.
+/// The longest such wait. It follows a step on a distant database, or one that has claimed enough ahead.
 const LONGEST_GATHER: Duration = Duration::from_millis(50);
 /// The longest rest between two steps on SQLite.
 const LONGEST_REST: Duration = Duration::from_millis(50);
@@ -19,7 +19,7 @@ impl Run<'_> {
         let relay = self.relay;
         let failing = self.state.failed_steps > 0;
         let mut timer = relay.clock.sleep(longest);
-        let mut gathering = false;
+        let mut gathering = Duration::MAX;
         loop {
             // Attempts often end together, and then share a step.
             while let Some(Some(attempt)) = self.requests.running.next().now_or_never() {
@@ -43,11 +43,15 @@ impl Run<'_> {
                 let enough = expected == 0 || (gather == GATHER && finished * 4 >= expected + finished);
                 let has_news =
                     !self.state.finished_probes.is_empty() || !self.state.restore_checks.is_empty();
-                if (over && running == 0) || (finished > 0 && enough) || has_news {
+                // Few large steps cost a near database much less than many small ones.
+                let can_wait =
+                    gather == GATHER && relay.outbox.file().is_none() && self.state.has_work_left();
+                if (over && running == 0) || (finished > 0 && enough && !can_wait) || has_news {
                     return;
                 }
-                if finished > 0 && !gathering {
-                    gathering = true;
+                let gather = if can_wait { LONGEST_GATHER } else { gather };
+                if finished > 0 && gather < gathering {
+                    gathering = gather;
                     timer = relay.clock.sleep(gather);
                 }
             }
@@ -60,8 +64,8 @@ impl Run<'_> {
                     if running == self.state.slow_requests {
                         return;
                     }
-                    if !gathering {
-                        gathering = true;
+                    if gathering == Duration::MAX {
+                        gathering = GATHER;
                         timer = relay.clock.sleep(GATHER);
                     }
                 }
