@@ -64,13 +64,6 @@ pub(super) const RULE_DROPPED: &str = "operator.dropped";
 pub(super) const RULE_CONFIRMED: &str = "operator.confirmed";
 
 impl Entry {
-    /// Whether it may have arrived, although the bus has refused an earlier message of its group. The doubt of a run
-    /// does not count, because the bus ends a run at its first refusal.
-    #[cfg(feature = "relay")]
-    pub(crate) fn may_have_passed_a_refusal(&self) -> bool {
-        self.unsure_since.is_some() && (self.attempts > 0 || self.last.rule.is_some())
-    }
-
     /// What its attempts and its operators have shown. EDI acknowledgments add to that.
     #[must_use]
     pub fn findings(&self) -> Vec<ArrivalEvidence> {

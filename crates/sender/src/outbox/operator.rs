@@ -338,7 +338,9 @@ pub(crate) async fn refuse_unsent(
 ) -> Result<bool, OperatorError> {
     lock::begin(&mut conn, Lock::Relays).await?;
     let found = find(&mut conn, target, key, offset).await?;
-    if found.entry.state != State::Pending || found.entry.may_have_passed_a_refusal() {
+    // The doubt of a run's follower does not count, because the bus ends a run at its first refusal.
+    let has_only_followed = found.fence > 0 && found.entry.attempts == 0 && found.entry.last.rule.is_none();
+    if found.entry.state != State::Pending || (found.entry.unsure_since.is_some() && !has_only_followed) {
         conn.roll_back().await?;
         return Ok(false);
     }

@@ -102,7 +102,7 @@ impl Relay {
         loop {
             let page = self.outbox.list(&line, PAGE).await.ok()?;
             line.after = Some(page.last()?.id);
-            for entry in page.iter().filter(|it| !it.may_have_passed_a_refusal()) {
+            for entry in &page {
                 let key = Key::new(&entry.key).ok()?;
                 let follower = Snapshot::parse(&self.outbox.payload(&target, &key).await.ok()?)
                     .filter(|it| it.text("story_id") == refused.text("story_id") && !it.is_takedown());

@@ -9,7 +9,7 @@ use std::time::Duration;
 use serde_json::json;
 use storybus_sender::message::{Group, Message};
 use storybus_sender::outbox::State;
-use storybus_sender::relay::{Fate, Relay};
+use storybus_sender::relay::{Fate, Limits, Relay};
 use tokio::sync::{Notify, oneshot};
 
 use self::model_bus::{Fault, ModelBus, id_of};
@@ -155,5 +155,29 @@ on_both! {
             drain(&db, &bus).await;
             assert_eq!(bus.all_published().len(), 300);
         }
+    }
+
+    async fn claims_that_wait_behind_a_slow_request_go_to_another_relay_after_ten_seconds(db) {
+        let bus = ModelBus::start().await;
+        enqueue(&db, (1..=60).map(|story| message(story, 1))).await;
+        let answer = Arc::new(Notify::new());
+        bus.fail_at(id_of(20, 1), Fault::Late(answer.clone(), Box::new(Fault::None)));
+        let limits = Limits { timeout: Duration::from_secs(60), ..Limits::default() };
+        let slow = relay(&db, &bus, &db.clock).concurrency(1).limits(limits).until_empty();
+        let watch = async {
+            until(|| bus.all_published().len() == 20).await;
+            while count(&db, "lease_owner IS NOT NULL").await < 5 {
+                db.advance(Duration::from_millis(10));
+            }
+            db.advance(Duration::from_secs(10));
+            while count(&db, "lease_owner IS NOT NULL").await > 1 {
+                db.advance(Duration::from_millis(10));
+            }
+            drain(&db, &bus).await;
+            assert_eq!(bus.all_published().len(), 60);
+            answer.notify_one();
+        };
+        tokio::join!(slow.run(std::future::pending()), watch).0.unwrap();
+        assert_eq!(count(&db, "state = 'delivered' AND attempts = 1").await, 60);
     }
 }
