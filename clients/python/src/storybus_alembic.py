@@ -25,11 +25,13 @@ TABLES = frozenset(
         "sender_log",
         "sender_log_guard",
         "sender_log_migrations",
+        "sender_stories",
         "sender_story_epochs",
         "storybus_inbox",
         "storybus_inbox_stories",
         "storybus_outgoing",
         "storybus_outgoing_owner",
+        "storybus_saves",
         "storybus_stories",
     }
 )

@@ -10,7 +10,7 @@ use clap::{Args, ValueEnum};
 use storybus_edi::{EdiTransport, Receipts, Store};
 use storybus_protocol::rule;
 use storybus_sender::Target;
-use storybus_sender::outbox::{Outbox, State};
+use storybus_sender::outbox::{Outbox, SaveCount, State};
 use storybus_sender::ports::{SystemClock, SystemRandom};
 use storybus_sender::relay::Limits;
 use storybus_sender::relay::{OnNo, Policy, RESTORE_CHECK, Relay, Rounds};
@@ -144,13 +144,16 @@ A file may be written under its final name: it is taken once it is a whole inter
 and has not changed for 2 s. Other formats wait for a minute. Its key and checks are those of
 `storybus send`. A file that is put in again is not sent again, even if its message is parked.
 
-Table: --from-table moves the rows of storybus_outgoing, in MySQL or MariaDB, into the outbox, and
-writes each result back. The relay sends nothing before it has made sure that no other outbox has that table.
+Saves: the relay builds a snapshot or an event from each row of the table storybus_saves, and writes the
+result into that row. This needs no flag.
+
+Table: --from-table moves the rows of storybus_outgoing and storybus_saves, in MySQL or MariaDB, into the outbox, and
+writes each result back. The relay sends nothing before it has made sure that no other outbox has those tables.
 
 Exit codes:
   0  stopped by a signal; with --until-empty, nothing for its targets is pending or parked
-  3  with --until-empty: a message was refused in this run, or a row was not enqueued
-  4  with --until-empty: messages are still pending or parked, or row-level security may hide some
+  3  with --until-empty: a message was refused in this run, or a row or a save was not enqueued
+  4  with --until-empty: messages or saves still wait, or row-level security may hide some
   2  could not start: flags, credentials, outbox, address, directory or table
   1  another failure, such as an SQLite file that was replaced while the relay ran
 
@@ -321,13 +324,26 @@ async fn job_result(
         .map_err(|error| settings::failed(outbox, &error))?
         .is_some()
         && !args.accept_row_security;
+    let stats = outbox
+        .stats()
+        .await
+        .map_err(|error| settings::failed(outbox, &error))?;
     outbox.close().await;
+    let is_waiting = |it: &&SaveCount| !it.state.is_final() && targets.contains(&it.target);
+    let waiting_saves: u64 = stats.saves.iter().filter(is_waiting).map(|it| it.count).sum();
+    if waiting_saves + rows.failed_saves > 0 {
+        tracing::warn!(
+            waiting = waiting_saves,
+            failed = rows.failed_saves,
+            "not every save is delivered: see the columns state and last_detail of storybus_saves"
+        );
+    }
     let has_rows = rows.waiting + rows.not_enqueued > 0;
     if has_rows {
         tracing::warn!(
             waiting = rows.waiting,
             not_enqueued = rows.not_enqueued,
-            "not every row of storybus_outgoing is in the outbox: see its columns state and last_detail"
+            "not every row of storybus_outgoing and storybus_saves is in the outbox: see their columns state and last_detail"
         );
     }
     if rows.is_uncounted {
@@ -343,9 +359,9 @@ async fn job_result(
             "not everything is delivered: see `storybus outbox list`"
         );
     }
-    Ok(if refused + rows.not_enqueued > 0 {
+    Ok(if refused + rows.not_enqueued + rows.failed_saves > 0 {
         exit::REFUSED
-    } else if has_messages || has_rows || rows.is_uncounted || may_hide {
+    } else if has_messages || has_rows || waiting_saves > 0 || rows.is_uncounted || may_hide {
         exit::GAVE_UP
     } else {
         exit::DONE

@@ -1,6 +1,7 @@
 //! Rules that are not the bus's own: why the sender kept, parked or refused something by itself, and what stands between it and a bus.
 
 use storybus_sender::outbox::cause;
+use storybus_sender::stories::saves;
 
 /// Each rule with what it means and what to do.
 const PAGES: &[(&str, &str)] = &[
@@ -110,6 +111,29 @@ without spaces. The column last_detail says which one is not.
 Whose fault: the program's that wrote the row.
 What to do: correct the program. Unless may_have_arrived is 1, delete the row and insert the message again. Later rows of its order
 group have been sent meanwhile.",
+    ),
+    (
+        saves::INVALID_ROW,
+        "A row of storybus_saves cannot be used, and nothing was sent for it. For example, its payload or its originating_system is not
+a JSON object in UTF-8, or the payload has another story_id than the row. The column last_detail names the fault.
+
+Whose fault: the program's that wrote the row.
+What to do: correct the program, and save the story again. The story's later saves do not depend on this one.",
+    ),
+    (
+        saves::ENDED_LAST_SNAPSHOT,
+        "A row of storybus_saves kills or spikes a story, but its state is invalid, too large, or in conflict with the story's order. So
+the relay has ended the story's last valid snapshot instead. Consumers have the takedown, without the row's other changes.
+
+Whose fault: the program's that wrote the row.
+What to do: correct the fault that the column last_detail names. To send the other changes too, save the corrected state.",
+    ),
+    (
+        saves::SUPERSEDED,
+        "A row of storybus_saves is older than the last snapshot that the same system has on the bus, so it was not sent. That happens
+when a restore brings back a row that had been sent.
+
+What to do: nothing. If no database was restored, compare the clocks of the systems that use this system_id.",
     ),
     (
         "outbox.key_reused",

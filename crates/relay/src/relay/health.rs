@@ -9,6 +9,7 @@ use storybus_sender::ports::{Clock, SystemClock};
 use storybus_sender::relay::Targets;
 
 use super::BUS;
+use super::saves::SaveReport;
 use super::table::TableReport;
 
 /// A relay takes a step every half second, and one step ends within a minute: after this it is stuck.
@@ -24,6 +25,7 @@ pub(super) struct Health {
     clock: SystemClock,
     pub(super) targets: Targets,
     pub(super) table: TableReport,
+    pub(super) saves: SaveReport,
     state: Mutex<State>,
 }
 
@@ -75,7 +77,7 @@ impl SpoolHealth {
 /// Why a relay is not well.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub(super) struct Reason {
-    /// `outbox`, `row_security`, `spool`, `table`, `table_row_locked`, `sender_refused`, `partner_unusable`, `starting` or `stuck`.
+    /// `outbox`, `row_security`, `saves`, `spool`, `table`, `table_row_locked`, `sender_refused`, `partner_unusable`, `starting` or `stuck`.
     pub(super) reason: &'static str,
     /// The partner that it is about.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -92,6 +94,7 @@ impl Health {
             clock,
             targets: Targets::default(),
             table: TableReport::default(),
+            saves: SaveReport::default(),
             state: Mutex::new(State {
                 well_at: clock.elapsed(),
                 started: false,
@@ -191,6 +194,14 @@ impl Health {
                 seconds: seconds(state.well_at),
             });
         }
+        // An outbox that fails is the cause of both.
+        let saves = self.saves.fault(now).filter(|_| state.trouble.is_none());
+        reasons.extend(saves.map(|(detail, since)| Reason {
+            reason: "saves",
+            target: None,
+            detail,
+            seconds: seconds(since),
+        }));
         reasons.extend(state.hidden_rows.iter().map(|(detail, since)| Reason {
             reason: "row_security",
             target: None,

@@ -18,6 +18,7 @@ use storybus_sender::outbox::{AWAITING_RECEIPT, State, Stats};
 use storybus_sender::relay::{Attempted, Ended, StepTaken};
 
 use super::edi::EdiMetrics;
+use super::saves::SaveReport;
 use super::spool_metrics::SpoolMetrics;
 use super::table::TableReport;
 use crate::partner_endpoint::TlsMetrics;
@@ -64,7 +65,12 @@ pub(crate) struct Metrics {
 
 impl Metrics {
     /// Nothing yet, of a relay with these targets.
-    pub(super) fn new(targets: &[String], tls: Option<Certificate>, table: &TableReport) -> Self {
+    pub(super) fn new(
+        targets: &[String],
+        tls: Option<Certificate>,
+        table: &TableReport,
+        saves: &SaveReport,
+    ) -> Self {
         let mut all = Registry::default();
         all.register_collector(Box::new(ProcessMetrics));
         let registry = all.sub_registry_with_prefix("storybus_sender");
@@ -111,6 +117,7 @@ impl Metrics {
         );
         TlsMetrics::register(registry, tls);
         table.register(registry);
+        saves.register(registry);
         let metrics = Self {
             edi: EdiMetrics::register(registry),
             spool: SpoolMetrics::register(registry),
@@ -246,8 +253,14 @@ impl Metrics {
         };
         gauge(
             "oldest_pending_seconds",
-            "How long the oldest pending message has been there; 0 when there is none",
+            "How long the oldest pending message or waiting save has been there; 0 when there is none",
             stats.oldest_pending_ms.unwrap_or(0) / 1000,
+        );
+        let waiting = stats.saves.iter().filter(|it| !it.state.is_final());
+        gauge(
+            "waiting_saves",
+            "Saves in the outbox that are new, pending or parked",
+            waiting.map(|it| it.count).sum(),
         );
         gauge(
             "held_groups",
@@ -282,7 +295,12 @@ mod tests {
 
     #[test]
     fn is_in_the_text_format() {
-        let metrics = Metrics::new(&["bus".to_owned()], None, &TableReport::default());
+        let metrics = Metrics::new(
+            &["bus".to_owned()],
+            None,
+            &TableReport::default(),
+            &SaveReport::default(),
+        );
         for rule in [
             "message.in_flight",
             "http.502",
@@ -329,6 +347,7 @@ mod tests {
             ],
             oldest_pending_ms: Some(61_000),
             held_groups: 2,
+            saves: Vec::new(),
         };
         let text = metrics.render(Some(&stats), true, &["bus".to_owned()]).unwrap();
         for line in [

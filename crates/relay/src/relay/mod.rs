@@ -14,6 +14,7 @@ mod observer;
 mod portions;
 mod receipts;
 mod replaced;
+mod saves;
 mod spool;
 mod spool_metrics;
 pub mod table;
@@ -37,6 +38,7 @@ use self::metrics::Metrics;
 use self::monitoring::Monitoring;
 use self::observer::RelayObserver;
 use self::replaced::OpenFile;
+use self::saves::SaveContext;
 pub use self::spool::has_partner_folders;
 use self::spool::{SpoolContext, Spools};
 use self::table::{TableContext, TableError, TableOptions, TableTask, UnsentRows};
@@ -135,14 +137,21 @@ pub async fn run(options: Options, stop: &Stop) -> Result<UnsentRows, RelayError
     let clock = SystemClock;
     let tls = receipts_listener.as_ref().and_then(|it| it.certificate.clone());
     let health = Arc::new(Health::new(clock));
-    let metrics = Arc::new(Metrics::new(&setup.targets, tls, &health.table));
+    let metrics = Arc::new(Metrics::new(&setup.targets, tls, &health.table, &health.saves));
     health.targets.serve(&setup.targets);
-    let mut observer = RelayObserver::new(attempts.clone(), metrics.clone(), health.clone(), clock);
+    let mut observer = RelayObserver::new(
+        attempts.clone(),
+        outbox.clone(),
+        metrics.clone(),
+        health.clone(),
+        clock,
+    );
     let mut table = table.map(|table| {
         let context = TableContext {
             outbox: outbox.clone(),
             store: store.clone(),
             stop: stop.clone(),
+            saves: health.saves.clone(),
         };
         TableTask::start(table, context, health.table.clone())
     });
@@ -153,6 +162,11 @@ pub async fn run(options: Options, stop: &Stop) -> Result<UnsentRows, RelayError
         observer.table = Some(table.ended.clone());
         table.ready().await;
     }
+    let saves = SaveContext {
+        outbox: outbox.clone(),
+        report: health.saves.clone(),
+        table: table.as_ref().map(|table| table.finished_saves.clone()),
+    };
     let context = SpoolContext {
         outbox: outbox.clone(),
         store: store.clone(),
@@ -216,7 +230,8 @@ pub async fn run(options: Options, stop: &Stop) -> Result<UnsentRows, RelayError
             .targets(health.targets.clone());
         // The relay stops when `_running` is dropped.
         let ((_running, retired), (ending, mut ended)) = (oneshot::channel::<()>(), oneshot::channel());
-        relays.spawn(async move { ending.send(relay.run(async { drop(retired.await) }).await) });
+        let running = saves::run_relay(relay, saves.clone(), async { drop(retired.await) });
+        relays.spawn(async move { ending.send(running.await) });
         setup = tokio::select! {
             Some(setup) = reloads.recv() => setup,
             ran = &mut ended => break Ok(ran),
@@ -270,5 +285,8 @@ pub async fn run(options: Options, stop: &Stop) -> Result<UnsentRows, RelayError
     ran.unwrap_or(Ok(()))?;
     let unsent = unsent?;
     tracing::info!("stopped");
-    Ok(unsent)
+    Ok(UnsentRows {
+        failed_saves: health.saves.failed_saves(),
+        ..unsent
+    })
 }

@@ -120,6 +120,7 @@ async fn healthz(State(relay): State<Arc<Monitoring>>) -> Response {
             })
         });
     let mut body = json!({"status": word, "reasons": reasons, "targets": Vec::from_iter(targets)});
+    body["saves"] = json!(relay.health.saves.summary());
     if let Some(table) = relay.health.table.summary() {
         body["table"] = json!(table);
     }

@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use storybus_host::logging::NonBlockingWriter;
 use storybus_sender::answer::Answer;
-use storybus_sender::outbox::{MAY_REPEAT, OutboxError, State, cause};
+use storybus_sender::outbox::{MAY_REPEAT, Outbox, OutboxError, State, cause};
 use storybus_sender::ports::{Clock, SystemClock};
 use storybus_sender::relay::{Attempted, Ended, Observer, ResendEvent, StepTaken, TargetChange};
+use storybus_sender::stories::saves::is_message_of_save;
 use tokio::sync::mpsc;
 
 use super::events;
@@ -20,6 +21,7 @@ const AGAIN: Duration = Duration::from_secs(60);
 
 pub(super) struct RelayObserver {
     lines: Option<NonBlockingWriter>,
+    outbox: Outbox,
     metrics: Arc<Metrics>,
     health: Arc<Health>,
     clock: SystemClock,
@@ -31,12 +33,14 @@ pub(super) struct RelayObserver {
 impl RelayObserver {
     pub(super) fn new(
         lines: Option<NonBlockingWriter>,
+        outbox: Outbox,
         metrics: Arc<Metrics>,
         health: Arc<Health>,
         clock: SystemClock,
     ) -> Self {
         Self {
             lines,
+            outbox,
             metrics,
             health,
             clock,
@@ -167,6 +171,13 @@ impl Observer for RelayObserver {
     }
 
     fn ended(&self, message: &Ended<'_>) {
+        if is_message_of_save(message.key) {
+            self.outbox.wake_saves();
+            // The save reports its failure, unless the relay cures it.
+            if message.state != State::Delivered {
+                return;
+            }
+        }
         self.metrics.ended(message);
         let (target, key) = (message.target, message.key);
         let (rule, detail) = (message.rule, message.detail);

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use storybus_sender::outbox::{Outbox, State};
+use storybus_sender::outbox::{Outbox, SaveState, State};
 use storybus_sender::ports::{Clock, SystemClock};
 
 /// How often the outbox is searched for them. Counting reads an index from end to end.
@@ -16,6 +16,16 @@ pub(super) async fn watch(outbox: Outbox, targets: Vec<String>, clock: SystemClo
     loop {
         // The relay itself reports a database that fails.
         if let Ok(stats) = outbox.stats().await {
+            for count in stats.saves {
+                if count.state == SaveState::New && known.insert(count.target.clone()) {
+                    tracing::warn!(
+                        target_name = count.target,
+                        saves = count.count,
+                        "saves wait for a target that this relay does not serve: their column target must be `bus`, \
+                         and a relay without --no-bus must run"
+                    );
+                }
+            }
             for count in stats.counts {
                 if count.state == State::Pending && count.count > 0 && known.insert(count.target.clone()) {
                     tracing::warn!(

@@ -16,6 +16,9 @@ use crate::ports::{Clock, Random};
 /// The version of the standard that is written.
 const SOM_VERSION: &str = "1.0.0";
 
+/// How the error for a message that is too large ends.
+pub(crate) const SIZE_ADVICE: &str = "put references into it, not content";
+
 /// A member cannot be that. The text names the member, and never repeats its value.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{member}: {reason}")]
@@ -261,7 +264,7 @@ impl Draft {
             return wrong(
                 "payload",
                 format!(
-                    "the message has {size} bytes, and a bus takes at most {MAX_BUS_MESSAGE}; put references into it, not content"
+                    "the message has {size} bytes, and a bus takes at most {MAX_BUS_MESSAGE}; {SIZE_ADVICE}"
                 ),
             );
         }

@@ -6,5 +6,6 @@
 mod build;
 mod read;
 
+pub(crate) use build::SIZE_ADVICE;
 pub use build::{Built, Cause, Draft, InvalidEnvelope};
 pub use read::{MAX_BUS_MESSAGE, for_bus};

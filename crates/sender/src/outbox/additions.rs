@@ -12,8 +12,12 @@ struct Addition {
     /// Whether a relay sends nothing without it.
     is_required: bool,
     tables: &'static [&'static str],
-    /// Creates those of the tables that are not there. The same text runs on SQLite and PostgreSQL.
+    /// Creates those of the tables that are not there.
     tables_sql: &'static str,
+    /// The same for SQLite, if that needs another text.
+    sqlite_tables_sql: Option<&'static str>,
+    /// The table into which programs insert, as they do into `sender_log`.
+    programs_table: Option<&'static str>,
     /// Triggers on `sender_log`.
     triggers: &'static [&'static str],
     /// Creates them on PostgreSQL, and may run again. It locks the application out of `sender_log` for a moment.
@@ -22,11 +26,13 @@ struct Addition {
     sqlite_triggers_sql: &'static str,
 }
 
-const ADDITIONS: [Addition; 4] = [
+const ADDITIONS: [Addition; 5] = [
     Addition {
         is_required: true,
         tables: &["sender_evidence", "sender_database"],
         tables_sql: include_str!("../../migrations/evidence.sql"),
+        sqlite_tables_sql: None,
+        programs_table: None,
         triggers: &["sender_log_database", "sender_log_delete", "sender_log_truncate"],
         triggers_sql: include_str!("../../migrations/postgres/triggers.sql"),
         sqlite_triggers_sql: "",
@@ -35,6 +41,8 @@ const ADDITIONS: [Addition; 4] = [
         is_required: true,
         tables: &["sender_buses", "sender_story_epochs"],
         tables_sql: include_str!("../../migrations/resends.sql"),
+        sqlite_tables_sql: None,
+        programs_table: None,
         triggers: &[],
         triggers_sql: "",
         sqlite_triggers_sql: "",
@@ -43,6 +51,8 @@ const ADDITIONS: [Addition; 4] = [
         is_required: true,
         tables: &["sender_identity"],
         tables_sql: include_str!("../../migrations/identity.sql"),
+        sqlite_tables_sql: None,
+        programs_table: None,
         triggers: &[],
         triggers_sql: "",
         sqlite_triggers_sql: "",
@@ -51,11 +61,31 @@ const ADDITIONS: [Addition; 4] = [
         is_required: false,
         tables: &[],
         tables_sql: "",
+        sqlite_tables_sql: None,
+        programs_table: None,
         triggers: &["sender_log_correlate"],
         triggers_sql: include_str!("../../migrations/postgres/order_group.sql"),
         sqlite_triggers_sql: include_str!("../../migrations/sqlite/order_group.sql"),
     },
+    Addition {
+        is_required: false,
+        tables: &SAVE_TABLES,
+        tables_sql: concat!(
+            include_str!("../../migrations/postgres/saves.sql"),
+            include_str!("../../migrations/stories.sql")
+        ),
+        sqlite_tables_sql: Some(concat!(
+            include_str!("../../migrations/sqlite/saves.sql"),
+            include_str!("../../migrations/stories.sql")
+        )),
+        programs_table: Some("storybus_saves"),
+        triggers: &[],
+        triggers_sql: "",
+        sqlite_triggers_sql: "",
+    },
 ];
+
+const SAVE_TABLES: [&str; 2] = ["storybus_saves", "sender_stories"];
 
 /// A condition for PostgreSQL: the `search_path` leads from the column `name` to a table of another outbox.
 pub(super) const IS_OF_ANOTHER_OUTBOX: &str = "EXISTS (SELECT 1 FROM pg_class AS part JOIN pg_class AS log USING (relnamespace)
@@ -81,6 +111,7 @@ impl Addition {
             ..
         } = self;
         let tables = array(self.tables);
+        let grant_insert = self.programs_table.map(grant_insert).unwrap_or_default();
         format!(
             "DO $addition$
 DECLARE
@@ -106,7 +137,7 @@ FOR granted IN
 LOOP
     EXECUTE format('GRANT %s ON %s TO %s', granted.rights, new_tables, granted.role_name);
 END LOOP;
-END IF;
+{grant_insert}END IF;
 
 {triggers_sql}
 PERFORM set_config('search_path', callers_path, true);
@@ -117,11 +148,29 @@ $addition$;
     }
 }
 
+/// The part of an addition's script that lets the roles that may enqueue insert into this table, if it is new.
+fn grant_insert(table: &str) -> String {
+    format!(
+        "FOR granted IN
+    SELECT CASE WHEN grantee = 0 THEN 'PUBLIC' ELSE grantee::regrole::text END AS role_name
+    FROM pg_class, aclexplode(COALESCE(relacl, acldefault('r', relowner)))
+    WHERE oid = 'sender_log'::regclass AND privilege_type = 'INSERT' AND '{table}' = ANY (string_to_array(new_tables, ', '))
+LOOP
+    EXECUTE format('GRANT INSERT ON {table} TO %s', granted.role_name);
+END LOOP;
+"
+    )
+}
+
 /// Each addition's script for SQLite and for PostgreSQL.
 static SCRIPTS: LazyLock<[[String; 2]; ADDITIONS.len()]> = LazyLock::new(|| {
     ADDITIONS.map(|it| {
         [
-            [it.tables_sql, it.sqlite_triggers_sql].concat(),
+            [
+                it.sqlite_tables_sql.unwrap_or(it.tables_sql),
+                it.sqlite_triggers_sql,
+            ]
+            .concat(),
             it.postgres_script(),
         ]
     })
@@ -160,7 +209,7 @@ pub(super) fn required_tables() -> Vec<&'static str> {
     required.flat_map(|it| it.tables).copied().collect()
 }
 
-/// The required tables that this role cannot write, or that belong to another outbox.
+/// Those of the tables `$1` that this role cannot write, or that belong to another outbox.
 static UNUSABLE: LazyLock<Sql> = LazyLock::new(|| {
     Sql::each(
         "SELECT value FROM json_each($1) WHERE value NOT IN (SELECT name FROM sqlite_master)",
@@ -193,6 +242,12 @@ pub(super) async fn unusable(conn: &mut Conn<'_>) -> Result<Vec<String>, sqlx::E
         }
     }
     Ok(names)
+}
+
+/// Whether the tables for saves are there, and this role can write them.
+pub(super) async fn has_save_tables(conn: &mut Conn<'_>) -> Result<bool, sqlx::Error> {
+    let tables = serde_json::json!(SAVE_TABLES).to_string();
+    Ok(conn.rows(&UNUSABLE, &[Arg::Text(&tables)]).await?.is_empty())
 }
 
 /// A table can lie apart from its outbox. Only its foreign key tells whose it is then.

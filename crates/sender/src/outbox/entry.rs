@@ -4,6 +4,7 @@ use serde::Serialize;
 
 use super::State;
 use super::arrival::{ArrivalEvidence, ArrivalStatus};
+use super::saves::SaveCount;
 
 /// A message in an outbox, without its payload. Times are milliseconds since 1970, by the database's clock.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -129,10 +130,13 @@ pub struct Filter {
 pub struct Stats {
     /// How many messages, per target and state; none where there are none.
     pub counts: Vec<Count>,
-    /// How long the oldest pending message has been there, in milliseconds.
+    /// How long the oldest pending message or waiting save has been there, in milliseconds.
     pub oldest_pending_ms: Option<u64>,
     /// How many order groups a parked message holds.
     pub held_groups: u64,
+    /// How many rows `storybus_saves` has, per target and state.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub saves: Vec<SaveCount>,
 }
 
 /// So many of them.

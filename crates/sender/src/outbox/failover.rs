@@ -261,6 +261,18 @@ pub(super) async fn check_once(
     Ok(marked)
 }
 
+/// An SQL expression for a text that changes with each failover and restore, even before a relay has noticed it.
+/// Call it outside of a transaction.
+pub(super) async fn generation_sql(conn: &mut Conn<'_>, file: Option<&Path>) -> Result<String, sqlx::Error> {
+    let identity = match file {
+        Some(file) => format!("'{}'", file_identity(file).0),
+        None => server_identity(conn).await?,
+    };
+    Ok(format!(
+        "{identity} || '/' || COALESCE((SELECT restored_at FROM sender_identity), 0)"
+    ))
+}
+
 /// An SQL expression. A part that this role cannot read is empty.
 async fn server_identity(conn: &mut Conn<'_>) -> Result<String, sqlx::Error> {
     let in_recovery = Sql::new("SELECT 1 WHERE pg_is_in_recovery()");

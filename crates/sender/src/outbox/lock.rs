@@ -20,6 +20,8 @@ pub(crate) enum Lock {
     Migrations,
     /// Enqueueing a batch for the target with this hash. Two such batches could otherwise wait for each other's rows.
     Intake(u8),
+    /// Changing the rows of `storybus_saves` and `sender_stories`.
+    Saves,
 }
 
 static BEGIN_RELAYS: LazyLock<Sql> = LazyLock::new(|| begin_statement(1024));
@@ -64,11 +66,17 @@ pub(crate) async fn begin_with(
     let sql = match lock {
         Lock::Relays => BEGIN_RELAYS.clone(),
         Lock::Migrations => BEGIN_MIGRATIONS.clone(),
+        Lock::Saves => begin_statement(1026),
         Lock::Intake(hash) => begin_statement(2048 + u32::from(hash)),
     };
     let mut replies = conn.batch(&[&[(&sql, &[][..])], statements].concat()).await?;
     let time = replies.remove(0).rows.pop().ok_or(sqlx::Error::RowNotFound)?;
     Ok((time.int(0)?, replies))
+}
+
+/// Takes the relays' lock too, in a transaction that has another one.
+pub(crate) async fn add_relays_lock(conn: &mut Conn<'_>) -> Result<(), sqlx::Error> {
+    conn.run(&BEGIN_RELAYS, &[]).await.map(drop)
 }
 
 /// Begins a transaction that takes no lock, with the same time limits.

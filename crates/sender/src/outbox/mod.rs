@@ -23,7 +23,7 @@ pub(crate) mod evidence;
 pub mod extension;
 mod failover;
 mod identity;
-mod lock;
+pub(crate) mod lock;
 mod migrate;
 #[cfg(test)]
 mod model;
@@ -35,6 +35,7 @@ pub(crate) mod resends;
 #[cfg(feature = "postgres")]
 mod rotation;
 mod row_security;
+mod saves;
 mod state;
 mod status;
 pub(crate) mod step;
@@ -71,6 +72,7 @@ pub use identity::OutboxIdentity;
 pub(crate) use migrate::require_complete;
 pub use migrate::{Database, Migrated, schema, upgrade_schema};
 pub(crate) use place::OwnedConnection;
+pub use saves::{CopiedSave, SaveCount, SaveResult, SaveState};
 pub use state::State;
 pub use status::{
     Action, BUS, Cause, DocumentEvidence, MessageStatus, OpenAction, ResendRisk, Situation, UNCLEAR_RECEIPTS,
@@ -109,6 +111,7 @@ struct Inner {
     warnings: Vec<String>,
     desk: Mutex<Option<OwnedConnection>>,
     woken: Notify,
+    saves_woken: Notify,
     offset: AtomicI64,
 }
 
@@ -165,6 +168,56 @@ impl RowChanges<'_> {
     }
 }
 
+/// The table `storybus_saves`, into which a program inserts a story's state.
+impl Outbox {
+    /// Whether the outbox has the tables for saves, and this role can write them.
+    pub async fn has_save_tables(&self) -> Result<bool, OutboxError> {
+        Ok(at_desk!(self, conn => additions::has_save_tables(&mut { conn }))?)
+    }
+
+    /// Adds saves from another database, in their order, unless their keys are known. Returns the key of the
+    /// outbox's newest save.
+    pub async fn copy_saves(&self, saves: &[CopiedSave]) -> Result<Option<String>, OutboxError> {
+        let newest = at_desk!(self, conn => saves::copy(conn, saves))?;
+        self.wake_saves();
+        Ok(newest)
+    }
+
+    /// The saves with these keys that the outbox has.
+    pub async fn save_results(&self, keys: &[&str]) -> Result<Vec<SaveResult>, OutboxError> {
+        at_desk!(self, conn => saves::results(conn, keys))
+    }
+
+    /// Deletes what the relay knows of a story, so that its next save is a first one. False for an unknown story.
+    pub async fn forget_story(&self, target: &Target, story_id: &str) -> Result<bool, OutboxError> {
+        at_desk!(self, conn => saves::forget(conn, target, story_id))
+    }
+
+    /// Deletes some of the saves that have been finished for [`MEMORY`]. Returns whether more may wait.
+    pub async fn purge_saves(&self) -> Result<bool, OutboxError> {
+        at_desk!(self, conn => saves::purge(conn, self.offset()))
+    }
+
+    /// Ends the wait of [`saves_woken`](Self::saves_woken).
+    pub fn wake_saves(&self) {
+        self.shared.saves_woken.notify_one();
+    }
+
+    /// Returns when this process has copied saves, or has called [`wake_saves`](Self::wake_saves).
+    pub async fn saves_woken(&self) {
+        self.shared.saves_woken.notified().await;
+    }
+
+    pub(crate) async fn has_unfinished_saves(&self, target: &Target) -> Result<bool, OutboxError> {
+        at_desk!(self, conn => saves::has_unfinished(conn, target))
+    }
+
+    /// See [`failover::generation_sql`].
+    pub(crate) async fn generation_sql(&self) -> Result<String, OutboxError> {
+        Ok(at_desk!(self, conn => failover::generation_sql(&mut { conn }, self.file()))?)
+    }
+}
+
 impl Outbox {
     /// An outbox at `postgres://USER@HOST/DATABASE`, at `sqlite:PATH`, or at a bare path, which is one on SQLite. Nothing is opened yet.
     pub fn open(address: &str) -> Result<Self, OutboxError> {
@@ -174,6 +227,7 @@ impl Outbox {
             warnings,
             desk: Mutex::new(None),
             woken: Notify::new(),
+            saves_woken: Notify::new(),
             offset: AtomicI64::new(0),
         });
         Ok(Self {

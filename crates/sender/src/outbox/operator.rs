@@ -12,10 +12,10 @@ use super::entry::{Confirmed, Count, Entry, Filter, LastAnswer, RULE_CONFIRMED, 
 use super::error::{OperatorError, OutboxError};
 use super::evidence::{self, NewEvidence};
 use super::lock::{self, Lock};
-use super::migrate;
 use super::step::{UNTIL_RELEASED, target_names};
 use super::write::{self, Position, RowUpdate};
 use super::{FAR, MessageStatus, ResendRisk, State};
+use super::{migrate, saves};
 use crate::answer::{Answer, Left};
 use crate::message::{Key, Target};
 
@@ -479,9 +479,16 @@ pub async fn conclude(
 }
 
 pub(crate) async fn stats(mut conn: Conn<'_>, offset: i64) -> Result<Stats, OutboxError> {
+    let saves = saves::stats(&mut conn).await?;
     // A state at a time, so that the index of the states answers it.
     let each = State::ALL.map(|state| {
-        format!("SELECT target, '{state}' AS state, count(*) FROM sender_log WHERE state = '{state}' GROUP BY target")
+        let is_counted = match state {
+            State::Refused | State::Parked if saves.is_some() => saves::IS_SETTLED,
+            _ => "TRUE",
+        };
+        format!(
+            "SELECT target, '{state}' AS state, count(*) FROM sender_log WHERE state = '{state}' AND {is_counted} GROUP BY target"
+        )
     });
     let rows = conn
         .rows(
@@ -513,11 +520,14 @@ pub(crate) async fn stats(mut conn: Conn<'_>, offset: i64) -> Result<Stats, Outb
             &[],
         )
         .await?;
+    let saves = saves.unwrap_or_default();
     Ok(Stats {
         counts,
+        saves: saves.counts,
         oldest_pending_ms: oldest
             .map(|row| row.int(0))
             .transpose()?
+            .max(saves.oldest_waiting_ms)
             .map(|age| unsigned(age + offset)),
         held_groups: held.map(|row| row.int(0)).transpose()?.map_or(0, unsigned),
     })

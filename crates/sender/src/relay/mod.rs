@@ -17,6 +17,8 @@ mod probe;
 mod republish;
 mod resend;
 mod run;
+#[cfg(feature = "validate")]
+mod saves;
 mod scope;
 mod stale_saves;
 mod target;

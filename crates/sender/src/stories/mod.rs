@@ -21,6 +21,8 @@
 
 mod error;
 mod rows;
+#[cfg(all(feature = "relay", feature = "validate"))]
+pub mod saves;
 mod state;
 mod status;
 #[cfg(feature = "validate")]

@@ -47,13 +47,13 @@ const ASSET_TYPES: [&str; 17] = [
 ];
 
 /// The lists whose entries an adopted story must not lose unnoticed: what an entry is, its list, its id.
-const WATCHED_LISTS: [(&str, &str, &str); 3] = [
+pub(super) const WATCHED_LISTS: [(&str, &str, &str); 3] = [
     ("gate", "editorial_gates", "gate_id"),
     ("flag", "compliance", "flag_id"),
     ("asset", "assets", "asset_id"),
 ];
 
-type Members = Map<String, Value>;
+pub(super) type Members = Map<String, Value>;
 /// Checks an envelope as a bus does.
 pub(super) type Validator = fn(&[u8]) -> Result<(), SaveError>;
 
@@ -106,7 +106,11 @@ pub(super) struct ParsedSnapshot {
     som_version: String,
     message_type: String,
     pub(super) topic: String,
-    payload: Members,
+    pub(super) payload: Members,
+    #[serde(default)]
+    pub(super) originating_system: Value,
+    #[serde(default)]
+    pub(super) timestamp: Value,
 }
 
 impl ParsedSnapshot {
@@ -153,15 +157,19 @@ impl ParsedSnapshot {
 }
 
 /// A payload without its number and its time.
-pub(super) struct StoryState(Members);
+pub(super) struct StoryState(pub(super) Members);
 
 impl StoryState {
     pub(super) fn from_serializable(state: &(impl Serialize + ?Sized)) -> Result<Self, SaveError> {
         let value =
             serde_json::to_value(state).map_err(|e| invalid(format!("the state is not JSON: {e}")))?;
-        let Value::Object(mut members) = value else {
+        let Value::Object(members) = value else {
             return Err(invalid("the state must be an object whose story_id is a string"));
         };
+        Self::from_members(members)
+    }
+
+    pub(super) fn from_members(mut members: Members) -> Result<Self, SaveError> {
         members.retain(|name, value| !value.is_null() && !STAMPS.contains(&name.as_str()));
         if !members.get("story_id").is_some_and(Value::is_string) {
             return Err(invalid("story_id must be a string: give the story's whole state"));
@@ -383,8 +391,7 @@ fn invalidated_assets(story: &Members, state: &Members) -> Result<Vec<Value>, Sa
         };
         match present.get(id) {
             None => {
-                let entry = |kind| json!({"asset_id": id, "asset_type": kind, "status": "INVALIDATED"});
-                invalidated.extend(types.into_iter().map(entry));
+                invalidated.extend(types.into_iter().map(|kind| invalidated_asset(id, kind)));
             }
             Some(now) if *now == types => {}
             Some(_) => {
@@ -399,6 +406,11 @@ fn invalidated_assets(story: &Members, state: &Members) -> Result<Vec<Value>, Sa
         }
     }
     Ok(invalidated)
+}
+
+/// The entry for an asset that the state has lost.
+pub(super) fn invalidated_asset(id: &str, kind: &str) -> Value {
+    json!({"asset_id": id, "asset_type": kind, "status": "INVALIDATED"})
 }
 
 /// SOM lets an id stand more than once.
@@ -439,7 +451,7 @@ fn is_member(name: &str) -> bool {
 }
 
 /// What stands for a member that the state has lost.
-fn empty_form(name: &str) -> Option<Value> {
+pub(super) fn empty_form(name: &str) -> Option<Value> {
     match name {
         "assertions" | "assets" | "compliance" | "content_refs" | "editorial_gates" | "editorial_source"
         | "relations" | "tags" => Some(json!([])),
@@ -449,7 +461,7 @@ fn empty_form(name: &str) -> Option<Value> {
     }
 }
 
-fn text<'a>(members: &'a Members, name: &str) -> &'a str {
+pub(super) fn text<'a>(members: &'a Members, name: &str) -> &'a str {
     members.get(name).and_then(Value::as_str).unwrap_or_default()
 }
 

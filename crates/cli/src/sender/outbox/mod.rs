@@ -5,6 +5,7 @@ mod change;
 mod documents;
 mod evidence;
 mod exchange;
+mod forget;
 mod list;
 mod outlook;
 mod receipt;
@@ -67,7 +68,10 @@ pub(crate) enum OutboxVerb {
     /// Drop messages: refuse them in your own name, and release their order groups
     #[command(after_help = DROP_HELP)]
     Drop(change::DropArgs),
-    /// Count messages by state, and show the age of the oldest pending one
+    /// Forget a story of the table storybus_saves, so that its next save is a first one
+    #[command(after_help = FORGET_HELP)]
+    Forget(forget::ForgetArgs),
+    /// Count messages and saves by state, and show the age of the oldest pending one
     #[command(after_help = "Example:\n  storybus outbox stats")]
     Stats,
     /// Delete messages that were delivered or refused long ago
@@ -157,6 +161,14 @@ and parks the others.
 Example:
   storybus outbox restored --yes";
 
+const FORGET_HELP: &str = "\
+The relay keeps the last snapshot of each story, and builds the next one on it. This command deletes that
+snapshot from the outbox. Run it after `storybus stories reset` or `storybus stories erase`. It changes
+nothing on the bus, and saves that wait are still sent. It exits with 3 if the outbox does not know the story.
+
+Example:
+  storybus outbox forget ferry-strike --yes";
+
 const DROP_HELP: &str = "\
 A parked or pending message becomes refused, with the rule operator.dropped. Its bytes and its key
 stay in the outbox, and the same key is never sent again. This cannot be undone.
@@ -212,6 +224,7 @@ async fn ran(noun: &OutboxNoun) -> Result<u8, Failure> {
         OutboxVerb::Drop(args) => change::drop(args, &outbox, json).await,
         OutboxVerb::Confirm(args) => change::confirm(args, &outbox, json).await,
         OutboxVerb::Restored(yes) => change::restored(yes, &outbox, json).await,
+        OutboxVerb::Forget(args) => forget::run(args, &outbox, json).await,
         OutboxVerb::Stats => upkeep::stats(&outbox, &carried, json).await,
         OutboxVerb::Purge { older_than } => upkeep::purge(*older_than, &outbox, json).await,
         OutboxVerb::Migrate { edi } => upkeep::migrate(&noun.outbox, &outbox, *edi, json).await,

@@ -24,7 +24,7 @@ pub(crate) struct SchemaArgs {
     /// Print it for SQLite [default: for the kind of database that --outbox is]
     #[arg(long)]
     sqlite: bool,
-    /// Print the table for MySQL or MariaDB instead, from which `storybus relay --from-table` takes messages
+    /// Print the tables for MySQL or MariaDB instead, from which `storybus relay --from-table` takes messages and saves
     #[arg(long, conflicts_with_all = ["postgres", "sqlite", "edi"])]
     mysql: bool,
     /// Print what the outbox of an earlier release lacks. Running it again changes nothing
@@ -186,7 +186,20 @@ pub(super) async fn stats(outbox: &Outbox, carried: &str, json: bool) -> Result<
             cell(State::Delivered, Tone::Plain),
         ]);
     }
-    table.print("the outbox is empty")?;
+    table.print(if stats.saves.is_empty() {
+        "the outbox is empty"
+    } else {
+        "the outbox has no messages"
+    })?;
+    for counts in stats.saves.chunk_by(|a, b| a.target == b.target) {
+        let words = Vec::from_iter(
+            counts
+                .iter()
+                .map(|it| format!("{} {}", it.count, it.state.as_str())),
+        );
+        let target = storybus_client::text::clean(&counts[0].target);
+        output::text(&format!("saves for {target}: {}\n", words.join(", ")))?;
+    }
     if let Some(age) = stats.oldest_pending_ms {
         output::text(&format!("oldest pending  {}\n", output::span(age / 1000)))?;
     }

@@ -17,6 +17,7 @@
 //! - `owner`: which outbox has the table. `locked`: rows that wait for another transaction.
 //! - `intake`: from the table into the outbox. `results`: back. `sweep`: whatever those two have missed.
 //! - `turns`: whose rows come next. `pace`: how many at a time. `deletion`: the old ones.
+//! - `saves`: the second table, `storybus_saves`.
 //! - `report`: log, health and metrics.
 
 mod address;
@@ -29,6 +30,7 @@ mod pace;
 mod report;
 mod results;
 mod row;
+mod saves;
 mod server;
 mod sweep;
 mod turns;
@@ -49,9 +51,11 @@ use self::locked::LockedRows;
 use self::pace::{ByteLimit, Lookahead};
 pub(super) use self::report::TableReport;
 use self::report::TableState;
+use self::saves::SaveCopier;
 use self::server::{BY_STATE, TableConnection};
 use self::sweep::{SweepKind, SweepProgress};
 use self::turns::Turns;
+use super::saves::SaveReport;
 
 /// The SQL that creates the table.
 pub const SCHEMA: &str = include_str!("schema.sql");
@@ -87,12 +91,15 @@ pub struct UnsentRows {
     pub not_enqueued: u64,
     /// Whether a signal has ended the run before the rows were counted.
     pub is_uncounted: bool,
+    /// The saves that have failed in this run, in any database.
+    pub failed_saves: u64,
 }
 
 pub(super) struct TableContext {
     pub(super) outbox: Outbox,
     pub(super) store: Store,
     pub(super) stop: Stop,
+    pub(super) saves: SaveReport,
 }
 
 /// The task that reads the table.
@@ -104,6 +111,8 @@ pub(super) struct TableTask {
     stop: Stop,
     /// For the target and the key of each message that is no longer pending.
     pub(super) ended: mpsc::Sender<(String, String)>,
+    /// For the key of each save that has a result.
+    pub(super) finished_saves: mpsc::Sender<String>,
 }
 
 impl TableTask {
@@ -112,6 +121,7 @@ impl TableTask {
         tracing::info!(table = %options.address, "reading storybus_outgoing");
         report.begin();
         let (ended, ended_keys) = mpsc::channel(ENDED);
+        let (finished_saves, save_keys) = mpsc::channel(ENDED);
         let (allow_sending, may_send) = watch::channel(false);
         let (is_ending, until_empty, stop) = (
             watch::Sender::new(false),
@@ -119,6 +129,7 @@ impl TableTask {
             context.stop.clone(),
         );
         let reader = TableReader {
+            saves: SaveCopier::new(context.outbox.clone(), context.saves.clone(), save_keys),
             options,
             context,
             report,
@@ -142,6 +153,7 @@ impl TableTask {
             until_empty,
             stop,
             ended,
+            finished_saves,
         }
     }
 
@@ -182,6 +194,7 @@ struct TableReader {
     options: TableOptions,
     context: TableContext,
     report: TableReport,
+    saves: SaveCopier,
     clock: SystemClock,
     ended: mpsc::Receiver<(String, String)>,
     may_send: watch::Sender<bool>,
@@ -240,6 +253,7 @@ impl TableReader {
             let worked = self.work(&mut server).await;
             if let Err(TableError::Refused(_) | TableError::Unanswered(_)) = worked {
                 self.limit.halve();
+                self.saves.slow_down();
                 (self.lookahead, self.deletion.lookahead) = Default::default();
             }
             worked?;
@@ -248,6 +262,7 @@ impl TableReader {
         if self.must_count() {
             let count = format!("SELECT COUNT(*) FROM {BY_STATE} WHERE state IN ('new', 'taking')");
             unsent.waiting = server.numbers(count).await?.iter().sum::<i64>().unsigned_abs();
+            unsent.waiting += self.saves.count_new(&mut server).await?;
             unsent.not_enqueued = self.report.not_enqueued_rows();
         }
         server.close().await;
@@ -258,18 +273,21 @@ impl TableReader {
     async fn work(&mut self, server: &mut TableConnection) -> Result<(), TableError> {
         self.recover(server).await?;
         while !self.is_ending() {
-            let has_results = self.write_ended(server).await?;
-            let has_rows = !self.context.stop.is_requested() && self.take(server).await?;
+            let has_results = self.write_ended(server).await? | self.saves.write_finished(server).await?;
+            let has_rows = !self.context.stop.is_requested()
+                && (self.take(server).await? | self.saves.take(server).await?);
             self.allow_sending_if(!(has_rows && self.options.until_empty));
             let is_sweeping = self.continue_sweep(server).await?;
+            self.saves.sweep_if_due(server).await?;
             self.report.state(TableState::Active);
             if !(has_results || has_rows || is_sweeping) {
                 self.pause(POLL).await;
             }
         }
-        while self.write_ended(server).await? {}
+        while self.write_ended(server).await? | self.saves.write_finished(server).await? {}
         if self.must_count() {
             self.sweep_all(server, SweepKind::Routine).await?;
+            self.saves.sweep(server).await?;
         }
         Ok(())
     }

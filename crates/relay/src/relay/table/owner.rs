@@ -135,7 +135,7 @@ async fn owner(server: &mut TableConnection) -> Result<Option<OutboxIdentity>, T
 
 async fn require_innodb(server: &mut TableConnection) -> Result<(), TableError> {
     let select = "SELECT table_name, engine FROM information_schema.tables WHERE table_schema = DATABASE()
-        AND table_name IN ('storybus_outgoing', 'storybus_outgoing_owner') AND engine <> 'InnoDB'";
+        AND table_name IN ('storybus_outgoing', 'storybus_outgoing_owner', 'storybus_saves') AND engine <> 'InnoDB'";
     let Some(row) = server.query(select.to_owned()).await?.pop() else {
         return Ok(());
     };

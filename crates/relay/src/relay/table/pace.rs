@@ -75,7 +75,7 @@ impl Lookahead {
         self.0
     }
 
-    /// Returns the sizes of the first of these rows, as many as make a portion. A row that is gone has none.
+    /// [`measure_in`](Self::measure_in) for `storybus_outgoing`.
     pub(super) async fn measure(
         &mut self,
         server: &mut TableConnection,
@@ -83,9 +83,21 @@ impl Lookahead {
         ids: impl IntoIterator<Item = i64>,
         lock: Lock<'_>,
     ) -> Result<Vec<Option<u64>>, TableError> {
+        self.measure_in(BY_ID, server, limit, ids, lock).await
+    }
+
+    /// Returns the sizes of the first of these rows, as many as make a portion. A row that is gone has none.
+    pub(super) async fn measure_in(
+        &mut self,
+        table: &str,
+        server: &mut TableConnection,
+        limit: &mut ByteLimit,
+        ids: impl IntoIterator<Item = i64>,
+        lock: Lock<'_>,
+    ) -> Result<Vec<Option<u64>>, TableError> {
         let ids = Vec::from_iter(ids.into_iter().take(self.0));
         let select = format!(
-            "SELECT id, LENGTH(payload) FROM {BY_ID} WHERE id IN ({})",
+            "SELECT id, COALESCE(LENGTH(payload), 0) FROM {table} WHERE id IN ({})",
             list(&ids)
         );
         let select = match lock {

@@ -7,13 +7,11 @@ use storybus_sender::ports::Clock as _;
 use storybus_sender::{Key, Target};
 
 use super::row::{COLUMNS, TableRow, text};
-use super::server::{BY_ID, HexLiteral, TableConnection, column, list};
+use super::server::{BY_ID, HexLiteral, TableConnection, column, list, text_literal};
 use super::{BATCH, TableError, TableReader};
 use crate::relay::KEY_REUSED;
 
 const NOT_ENQUEUED: &str = "not_enqueued";
-/// So that a batch of results fits into one packet, and each into its column.
-const MAX_DETAIL_CHARS: usize = 1_000;
 
 /// The columns that the relay writes.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -76,20 +74,14 @@ impl RowResult {
     }
 
     fn assignments(&self) -> String {
-        let text = |value: &Option<String>| {
-            let short = value
-                .as_ref()
-                .map(|it| String::from_iter(it.chars().take(MAX_DETAIL_CHARS)));
-            list(short.map(|it| format!("_utf8mb4 {}", HexLiteral(it.as_bytes()))))
-        };
         format!(
             "state = '{}', finished_at = {}, may_have_arrived = {}, last_status = {}, last_rule = {}, last_detail = {}",
             self.state,
             list(self.finished_at),
             list(self.may_have_arrived),
             list(self.status),
-            text(&self.rule),
-            text(&self.detail)
+            text_literal(self.rule.as_deref()),
+            text_literal(self.detail.as_deref())
         )
     }
 }

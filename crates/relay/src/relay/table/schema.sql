@@ -31,3 +31,34 @@ CREATE TABLE IF NOT EXISTS storybus_outgoing_owner (
     outbox VARBINARY(36) NOT NULL,
     generation VARBINARY(255) NOT NULL DEFAULT ''
 ) ENGINE=InnoDB;
+
+-- Saves a story with one INSERT, after you have written its own row in the same transaction:
+--
+--     INSERT INTO storybus_saves (story_id, originating_system, payload) VALUES (?, ?, ?)
+--
+-- The payload is the story's present state as JSON in UTF-8. The relay builds the snapshot.
+CREATE TABLE IF NOT EXISTS storybus_saves (
+    id BIGINT NOT NULL AUTO_INCREMENT PRIMARY KEY,
+    -- The outbox knows a row by this key, because a restored table gives its ids to other rows.
+    save_key VARBINARY(37) NOT NULL DEFAULT (UUID()) CHECK (LENGTH(save_key) = 36),
+    target VARBINARY(101) NOT NULL DEFAULT 'bus' CHECK (LENGTH(target) BETWEEN 1 AND 100),
+    story_id VARBINARY(1001) NOT NULL CHECK (LENGTH(story_id) BETWEEN 1 AND 1000),
+    -- With another type, the payload is an event of the story.
+    message_type VARBINARY(256) NOT NULL DEFAULT 'story.context' CHECK (LENGTH(message_type) <= 255),
+    originating_system VARBINARY(4097) NOT NULL CHECK (LENGTH(originating_system) <= 4096),
+    topic VARBINARY(1001) CHECK (LENGTH(topic) <= 1000),
+    traceparent BLOB,
+    tracestate BLOB,
+    created_at BIGINT NOT NULL DEFAULT (TIMESTAMPDIFF(MICROSECOND, '1970-01-01 00:00:00', UTC_TIMESTAMP(3)) DIV 1000),
+    -- The relay writes these, and sets the payload of a finished row to NULL.
+    state VARCHAR(12) NOT NULL DEFAULT 'new',
+    message_id VARCHAR(36),
+    finished_at BIGINT,
+    last_rule TEXT,
+    last_detail TEXT,
+    payload LONGBLOB CHECK (LENGTH(payload) <= 16777216),
+    UNIQUE KEY storybus_saves_key (save_key),
+    KEY storybus_saves_state (state, id),
+    KEY storybus_saves_story (story_id, id),
+    KEY storybus_saves_finished (finished_at)
+) ENGINE=InnoDB ROW_FORMAT=DYNAMIC DEFAULT CHARSET=utf8mb4;

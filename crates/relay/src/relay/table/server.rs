@@ -16,6 +16,8 @@ pub(super) const SESSION_TIMEOUT: Duration = Duration::from_secs(30);
 const ANSWER_TIME: Duration = Duration::from_secs(20);
 /// The server itself ends a statement after so long. One that the relay has given up would keep the session's locks.
 const STATEMENT_TIME: Duration = Duration::from_secs(18);
+/// So that a batch of results fits into one packet, and each into its column.
+const MAX_TEXT_CHARS: usize = 1_000;
 /// The table, for a statement that names ids. A scan would wait for rows that the application is inserting.
 pub(super) const BY_ID: &str = "storybus_outgoing FORCE INDEX (PRIMARY)";
 /// The table, for a query by state in the order of the ids.
@@ -92,6 +94,12 @@ pub(super) fn list(items: impl IntoIterator<Item = impl Display>) -> String {
     } else {
         items.join(",")
     }
+}
+
+/// The beginning of a text as a literal, or `NULL`.
+pub(super) fn text_literal(text: Option<&str>) -> String {
+    let short = text.map(|it| String::from_iter(it.chars().take(MAX_TEXT_CHARS)));
+    list(short.map(|it| format!("_utf8mb4 {}", HexLiteral(it.as_bytes()))))
 }
 
 /// Bytes as a literal.

@@ -36,6 +36,7 @@ impl TableReader {
         self.become_owner(server).await?;
         self.sweep_all(server, SweepKind::Recovery).await?;
         self.reserve_doubts().await?;
+        self.saves.sweep(server).await?;
         Ok(self.note_latest().await?)
     }
 
