@@ -188,6 +188,10 @@ mysql SEEDS="30": (ci "debian_packages" "program")
     [ -x target/mysql/bin/mysqld ] || micromamba create --quiet --yes --prefix "$PWD/target/mysql" --channel conda-forge 'mysql-server=8.4'
     STORYBUS_MYSQLD=$PWD/target/mysql/bin/mysqld STORYBUS_SEEDS={{ SEEDS }} .ci/run mysql libraries
 
+# The plugin of examples/wordpress in Debian's WordPress, with two editors and a restart of each part
+wordpress: (ci "debian_packages" "program")
+    tests/mysql/run target/quick/storybus --override-ini=python_files=wordpress_day.py --numprocesses=0
+
 # A relay with REST, AS2 and AS4 partners behind a failing gateway, on a fake clock
 sender-simulation SEEDS="500":
     STORYBUS_WEEKENDS=8 STORYBUS_SEEDS={{ SEEDS }} cargo test --no-default-features --test edi -- --include-ignored simulation database_faults

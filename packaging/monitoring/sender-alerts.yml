@@ -82,6 +82,18 @@ groups:
           summary: "The relay {{ $labels.instance }} could not enqueue a row of storybus_outgoing; its log names the row"
           runbook: docs/mysql.md#a-row-was-not-enqueued
 
+      # The last two lines see a save that has failed before the first scrape.
+      - alert: StorybusSaveFailed
+        expr: >-
+          increase(storybus_sender_saves_total{state=~"not_enqueued|refused"}[1h]) > 0
+          or increase(storybus_sender_saves_ended_last_snapshot_total[1h]) > 0
+          or (storybus_sender_saves_total{state=~"not_enqueued|refused"} > 0 unless storybus_sender_saves_total offset 1h)
+          or (storybus_sender_saves_ended_last_snapshot_total > 0 unless storybus_sender_saves_ended_last_snapshot_total offset 1h)
+        labels: {severity: warning}
+        annotations:
+          summary: "The relay {{ $labels.instance }} could not send the state of a saved story; its log names the story"
+          runbook: docs/saves.md#a-save-has-failed
+
       - alert: StorybusSpoolFileStray
         expr: storybus_sender_spool_stray_files > 0
         for: 5m

@@ -71,6 +71,11 @@ tests:
       - {series: 'storybus_sender_table_rows_total{instance="bad row",state="not_enqueued"}', values: 0+0x69 1+0x130}
       - {series: 'storybus_sender_table_rows_total{instance="busy",state="not_enqueued"}', values: 0+0x200}
       - {series: 'storybus_sender_table_rows_total{instance="busy",state="delivered"}', values: 0+9x200}
+      - {series: 'storybus_sender_saves_total{instance="bad save",state="not_enqueued"}', values: 0+0x69 1+0x130}
+      - {series: 'storybus_sender_saves_total{instance="first save",state="refused"}', values: _x70 1+0x130}
+      - {series: 'storybus_sender_saves_total{instance="busy",state="unchanged"}', values: 0+9x200}
+      - {series: 'storybus_sender_saves_ended_last_snapshot_total{instance="bad kill"}', values: 0+0x69 1+0x130}
+      - {series: 'storybus_sender_saves_ended_last_snapshot_total{instance="busy"}', values: 0+0x200}
       - {series: 'storybus_sender_spool_stray_files{instance="typo"}', values: 0+0x69 2+0x30 0+0x100}
       - {series: 'storybus_sender_spool_stray_files{instance="passing"}', values: 0+0x69 1 1 0+0x130}
       - {series: 'storybus_receiver_messages_total{target="acme",outcome="rejected"}', values: 0+0x69 5+0x130}
@@ -83,6 +88,9 @@ tests:
           - {labels: '{alertname="StorybusSpoolFileFailed",target="later"}', value: 1}
           - {labels: '{alertname="StorybusSpoolFileFailed",target="at the start"}', value: 1}
           - {labels: '{alertname="StorybusTableRowFailed",instance="bad row"}', value: 1}
+          - {labels: '{alertname="StorybusSaveFailed",instance="bad save"}', value: 1}
+          - {labels: '{alertname="StorybusSaveFailed",instance="first save"}', value: 1}
+          - {labels: '{alertname="StorybusSaveFailed",instance="bad kill"}', value: 1}
           - {labels: '{alertname="StorybusSpoolFileStray",instance="typo"}', value: 1}
           - {labels: '{alertname="StorybusReceiverRejects",target="acme"}', value: 1}
       - {expr: ALERTS, eval_time: 135m, exp_samples: []}

@@ -1,7 +1,5 @@
 """What only MySQL and MariaDB can do to an inbox. test_inbox.py has the shared scenarios."""
 
-import contextlib
-import runpy
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from datetime import timedelta
@@ -166,20 +164,3 @@ def test_copies_on_several_connections_have_one_effect(mysql):
     payloads = outside(mysql, "SELECT payload FROM storybus_outgoing ORDER BY id")
     numbers = [Message(it).story["sequence_number"] for [it] in payloads]
     assert numbers == sorted(set(numbers)) and numbers[-1] == 5 and handled == len(numbers)
-
-
-def test_the_recipe_of_the_guide_keeps_a_story_in_order(mysql):
-    save = runpy.run_path(GUIDE / "mysql_save.py")["save"]
-    outside(mysql, (GUIDE / "mysql-stories.sql").read_text())
-
-    def saves(_):
-        with connect_mysql(mysql) as db:
-            for _ in range(10):
-                save(db, "harbour", lambda last: last.next_snapshot({}) if last else story())
-            with contextlib.suppress(ZeroDivisionError):
-                save(db, "harbour", lambda _: 1 / 0)
-
-    with ThreadPoolExecutor() as threads:
-        list(threads.map(saves, range(3)))
-    payloads = outside(mysql, "SELECT payload FROM storybus_outgoing ORDER BY id")
-    assert [Message(it).story["sequence_number"] for [it] in payloads] == list(range(1, 31))

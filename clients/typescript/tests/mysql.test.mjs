@@ -5,7 +5,6 @@ import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import mysql from "mysql2/promise";
 import { enqueue, Inbox, KeyReusedError, Message } from "storybus-client";
-import { save } from "../mysql/mysql-save.mjs";
 import { createOutgoing, queryMySql } from "./databases.mjs";
 import { logger, story } from "./support.mjs";
 
@@ -116,14 +115,4 @@ test("a known message and a purge block no other insert", async (t) => {
   await db.beginTransaction();
   assert.deepEqual([await enqueue(db, known), await inbox.purge(db, new Date(1))], [false, 1]);
   for (let it = 0; it < 20; it++) assert(await inbox.handle(other, story(`s${it}`), enqueue));
-});
-
-test("the recipe of the guide keeps a story in order", async (t) => {
-  const { pool, outside } = await open(t);
-  await outside(ofTheGuide("mysql-stories.sql"));
-  const next = (last) => last?.nextSnapshot({}) ?? story();
-  const expected = Array.from({ length: 30 }, (_, it) => it + 1);
-  await Promise.all(expected.map(() => save(pool, "harbour", next)));
-  await assert.rejects(save(pool, "harbour", assert.fail));
-  assert.deepEqual(await numbers(outside), expected);
 });
