@@ -1,4 +1,5 @@
 import pytest
+from desk import SavingDesk
 from devtools.mysql import mysql
 from vendor import vendor_on
 
@@ -13,3 +14,10 @@ def server():
 def vendor(server, tmp_path):
     with vendor_on(server, tmp_path) as vendor:
         yield vendor
+
+
+@pytest.fixture
+def desk(vendor):
+    desk = SavingDesk(vendor)
+    with desk.running_bus:
+        yield desk

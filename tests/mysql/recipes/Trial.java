@@ -22,11 +22,10 @@ final class Trial {
   }
 
   private static boolean save(Connection tx, String[] words) throws Exception {
-    byte[] last = Storybus.lock(tx, words[1]);
-    int number = last == null ? 1
-        : 1 + Integer.parseInt(new String(last, UTF_8).replaceAll(".*\"sequence_number\": (\\d+).*", "$1"));
-    String envelope = words[4].replace("\"sequence_number\": 0", "\"sequence_number\": " + number);
-    Storybus.save(tx, words[1], UUID.fromString(words[2]), UUID.fromString(words[3]), envelope.getBytes(UTF_8));
+    tx.createStatement().execute("UPDATE versions SET number = number + 1");
+    var version = tx.createStatement().executeQuery("SELECT number FROM versions");
+    version.next();
+    StorySaves.save(tx, words[1], words[2].replace("VERSION", version.getString(1)));
     return true;
   }
 

@@ -1,16 +1,18 @@
 <?php
 // Runs the commands of test_page.py, a line each, with the manual's recipe.
 require getcwd() . '/storybus.php';
+require getcwd() . '/save-story.php';
 
 $db = new PDO($argv[1], 'root');
 while ($line = fgets(STDIN)) {
-    [$verb, $story, $id, $third, $fourth] = explode("\t", rtrim($line, "\n"));
+    [$verb, $story, $id, $third, $fourth] = array_pad(explode("\t", rtrim($line, "\n")), 5, '');
     $isDone = true;
     if ($verb === 'save') {
-        save($db, $story, function ($last) use ($fourth) {
-            $envelope = json_decode($fourth, true);
-            $envelope['payload']['sequence_number'] = ($last['payload']['sequence_number'] ?? 0) + 1;
-            return $envelope;
+        transaction($db, function () use ($db, $id) {
+            $db->exec('UPDATE versions SET number = number + 1');
+            $version = $db->query('SELECT number FROM versions')->fetchColumn();
+            save_story($db, json_decode(str_replace('VERSION', $version, $id), true));
+            return true;
         });
     } else {
         $payload = ['story_id' => $story, 'sequence_number' => (int) $fourth];

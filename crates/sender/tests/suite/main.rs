@@ -22,6 +22,7 @@ mod operator;
 mod outage;
 mod relay;
 mod rights;
+mod saves;
 mod scale;
 mod second_outbox;
 mod send;
