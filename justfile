@@ -231,6 +231,11 @@ bench-table ROWS="1000000":
     cargo build --profile dist -p storybus-cli --no-default-features
     bench/table.py target/dist/storybus {{ ROWS }}
 
+# The relay's rate for saves next to that for ready messages, and a kill behind 200 saves; needs PostgreSQL
+bench-saves ROWS="10000":
+    cargo build --profile dist -p storybus-cli --no-default-features
+    bench/saves.py target/dist/storybus {{ ROWS }}
+
 # The processor time, memory and steps of the Lambda functions in both profiles, next to a publish with AWS Powertools; Linux only, and as root for the part with TLS
 bench-functions *ARGS:
     bench/lambda/run {{ ARGS }}

@@ -119,7 +119,7 @@ def test_a_day_with_two_editors_and_a_restart_of_each_part(vendor, desk, site):
         site.call(editor, "POST", f"/{post}", **members)
 
     desk.start()
-    busy, unpublished, trashed, killed, missed = (create(str(it), "publish") for it in range(5))
+    busy, unpublished, trashed, killed, missed = (create(it, "publish") for it in "ABCDE")
     spiked = create("A draft", "draft")
 
     def type_headlines(editor):

@@ -1,0 +1,139 @@
+#!/usr/bin/env python3
+"""Compares the relay's rate for saves with that for ready messages, on Linux.
+
+    bench/saves.py PROGRAM [ROWS]
+
+It needs PostgreSQL. A proxy adds 20 ms to each round trip to the distant database.
+"""
+
+import asyncio
+import contextlib
+import json
+import sqlite3
+import subprocess
+import sys
+import tempfile
+import threading
+import time
+import uuid
+from collections.abc import Iterator
+from pathlib import Path
+from urllib.parse import urlsplit
+
+sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "tools"))
+from devtools.servers import postgres, postgres_program, serving
+
+PROGRAM = Path(sys.argv[1]).resolve()
+ROWS = int(sys.argv[2]) if len(sys.argv) > 2 else 10_000
+ONE_WAY_SECONDS = 0.01
+SYSTEM = {"system_id": "demo-ncs", "system_type": "ncs"}
+TIME = "2026-10-05T07:10:00Z"
+
+
+async def pass_on_late(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    chunks: asyncio.Queue[tuple[float, bytes]] = asyncio.Queue()
+
+    async def write() -> None:
+        while (chunk := await chunks.get())[1]:
+            await asyncio.sleep(chunk[0] - time.monotonic())
+            writer.write(chunk[1])
+        writer.close()
+
+    writing = asyncio.create_task(write())
+    with contextlib.suppress(OSError):
+        while data := await reader.read(1 << 20):
+            chunks.put_nowait((time.monotonic() + ONE_WAY_SECONDS, data))
+    chunks.put_nowait((0, b""))
+    await writing
+
+
+def distant(address: str) -> str:
+    """Starts a proxy that lives as long as this process, and returns the address through it."""
+    port, loop = urlsplit(address).port, asyncio.new_event_loop()
+
+    async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        from_server, to_server = await asyncio.open_connection("127.0.0.1", port)
+        await asyncio.gather(pass_on_late(reader, to_server), pass_on_late(from_server, writer))
+
+    proxy = loop.run_until_complete(asyncio.start_server(serve, "127.0.0.1", 0))
+    threading.Thread(target=loop.run_forever, daemon=True).start()
+    return address.replace(f":{port}", f":{proxy.sockets[0].getsockname()[1]}")
+
+
+def sql(outbox: str, script: str) -> str:
+    """Returns the first value of a query."""
+    if outbox.startswith("postgres"):
+        psql = [str(postgres_program("psql")), "-XAtq", "--set=ON_ERROR_STOP=1", outbox]
+        return subprocess.check_output(psql, input=script, text=True).strip()
+    with contextlib.closing(sqlite3.connect(outbox, timeout=60)) as db:
+        if script.startswith("SELECT"):
+            return str(db.execute(script).fetchone()[0])
+        db.executescript(script)
+        return ""
+
+
+def state(story: str, number: int, story_type: str = "PLANNED") -> dict[str, object]:
+    text = {"extensions": {"com.example.text": "x" * 600}}
+    return {"story_id": story, "slug": "S", "headline": str(number), "story_type": story_type} | text
+
+
+def save(story: str, number: int, story_type: str = "PLANNED") -> str:
+    values = f"'{story}', '{json.dumps(SYSTEM)}', '{json.dumps(state(story, number, story_type))}'"
+    return f"INSERT INTO storybus_saves (story_id, originating_system, payload) VALUES ({values});"
+
+
+def message(story: str, number: int) -> str:
+    key = str(uuid.uuid4())
+    envelope = {"som_version": "1.0.0", "message_id": key, "correlation_id": story}
+    envelope |= {"message_type": "story.context", "timestamp": TIME, "topic": "som.story.context"}
+    payload = state(story, number) | {"sequence_number": number, "updated_at": TIME}
+    text = json.dumps({**envelope, "originating_system": SYSTEM, "payload": payload})
+    values = f"'bus', '{key}', '{story}', '{text}'"
+    return f"INSERT INTO sender_log (target, key, order_group, payload) VALUES ({values});"
+
+
+def drain(folder: str, outbox: str, address: str, inserts: Iterator[str]) -> tuple[float, float]:
+    """Returns the seconds until a new relay has delivered the rows, and its peak memory in MiB."""
+    sql(outbox, f"BEGIN; {''.join(inserts)} COMMIT;")
+    is_left = """SELECT CASE WHEN EXISTS (SELECT 1 FROM sender_log WHERE state = 'pending')
+        OR EXISTS (SELECT 1 FROM storybus_saves WHERE state IN ('new', 'pending')) THEN 1 ELSE 0 END"""
+    command = [str(PROGRAM), "relay", "--no-listen", "--log=error", f"--outbox={address}"]
+    with subprocess.Popen(command, cwd=folder) as relay:
+        began = time.monotonic()
+        while sql(outbox, is_left) == "1" and relay.poll() is None:
+            time.sleep(0.2)
+        took, status = time.monotonic() - began, Path(f"/proc/{relay.pid}/status").read_text()
+        relay.terminate()
+    for table in "sender_log", "storybus_saves":
+        if sql(outbox, f"SELECT count(*) FROM {table} WHERE state <> 'delivered'") != "0":
+            sys.exit(f"not every row of {table} is delivered")
+    return took, int(status.partition("VmHWM:")[2].split()[0]) / 1024
+
+
+def compare(name: str, folder: str, outbox: str, address: str) -> None:
+    subprocess.check_output([PROGRAM, "outbox", "migrate", f"--outbox={outbox}"])
+    messages, _ = drain(folder, outbox, address, (message(str(uuid.uuid4()), 1) for _ in range(ROWS)))
+    saves, mib = drain(folder, outbox, address, (save(str(uuid.uuid4()), 1) for _ in range(ROWS)))
+    story = str(uuid.uuid4())
+    edits = (save(story, it, "KILLED" if it == 200 else "PLANNED") for it in range(201))
+    kill, _ = drain(folder, outbox, address, edits)
+    figures = f"{ROWS / messages:,.0f} | {ROWS / saves:,.0f} | {mib:.0f} | {kill:.1f}"
+    print(f"| {name} | {figures} |", flush=True)
+
+
+def main() -> None:
+    with (
+        tempfile.TemporaryDirectory() as folder,
+        serving(PROGRAM, Path(folder), "--demo", "--log=error"),
+        postgres(syncs=True) as server,
+    ):
+        print("| outbox | messages a second | saves a second | MiB | a kill behind 200 saves, s |")
+        print("|---" * 5 + "|")
+        file, database = f"{folder}/outbox.db", f"{server}/postgres"
+        compare("SQLite", folder, file, file)
+        compare("PostgreSQL", folder, database, database)
+        compare("PostgreSQL at 20 ms", folder, database, distant(database))
+
+
+if __name__ == "__main__":
+    main()
