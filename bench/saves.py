@@ -73,8 +73,8 @@ def sql(outbox: str, script: str) -> str:
 
 
 def state(story: str, number: int, story_type: str = "PLANNED") -> dict[str, object]:
-    text = {"extensions": {"com.example.text": "x" * 600}}
-    return {"story_id": story, "slug": "S", "headline": str(number), "story_type": story_type} | text
+    required = {"story_id": story, "slug": "S", "headline": str(number), "story_type": story_type}
+    return {**required, "extensions": {"com.example.text": "x" * 600}}
 
 
 def save(story: str, number: int, story_type: str = "PLANNED") -> str:
@@ -96,7 +96,8 @@ def drain(folder: str, outbox: str, address: str, inserts: Iterator[str]) -> tup
     """Returns the seconds until a new relay has delivered the rows, and its peak memory in MiB."""
     sql(outbox, f"BEGIN; {''.join(inserts)} COMMIT;")
     is_left = """SELECT CASE WHEN EXISTS (SELECT 1 FROM sender_log WHERE state = 'pending')
-        OR EXISTS (SELECT 1 FROM storybus_saves WHERE state IN ('new', 'pending')) THEN 1 ELSE 0 END"""
+        OR EXISTS (SELECT 1 FROM storybus_saves WHERE state IN ('new', 'pending'))
+        THEN 1 ELSE 0 END"""
     command = [str(PROGRAM), "relay", "--no-listen", "--log=error", f"--outbox={address}"]
     with subprocess.Popen(command, cwd=folder) as relay:
         began = time.monotonic()
@@ -112,7 +113,9 @@ def drain(folder: str, outbox: str, address: str, inserts: Iterator[str]) -> tup
 
 def compare(name: str, folder: str, outbox: str, address: str) -> None:
     subprocess.check_output([PROGRAM, "outbox", "migrate", f"--outbox={outbox}"])
-    messages, _ = drain(folder, outbox, address, (message(str(uuid.uuid4()), 1) for _ in range(ROWS)))
+    messages, _ = drain(
+        folder, outbox, address, (message(str(uuid.uuid4()), 1) for _ in range(ROWS))
+    )
     saves, mib = drain(folder, outbox, address, (save(str(uuid.uuid4()), 1) for _ in range(ROWS)))
     story = str(uuid.uuid4())
     edits = (save(story, it, "KILLED" if it == 200 else "PLANNED") for it in range(201))

@@ -134,7 +134,9 @@ class SavingDesk:
         return self.got
 
     def snapshots(self, story="harbour"):
-        payloads = (it["payload"] for it in self.received() if it["message_type"] == "story.context")
+        payloads = (
+            it["payload"] for it in self.received() if it["message_type"] == "story.context"
+        )
         return [it for it in payloads if it["story_id"] == story]
 
     def headlines(self, story="harbour"):

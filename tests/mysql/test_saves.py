@@ -70,6 +70,18 @@ def test_after_both_have_lost_data_nothing_old_arrives_and_a_kill_does(desk):
     assert desk.headlines() == ["Charged", "Cleared", "Withdrawn"] and len(desk.received()) == 4
 
 
+def test_a_row_of_a_lost_outbox_is_superseded_even_after_later_saves(desk):
+    desk.save(state("Charged"))
+    desk.back_up_table()
+    desk.start("--until-empty").ends()
+    desk.lose_outbox()
+    desk.save(state("Cleared"))
+    desk.start("--until-empty").ends()
+    desk.restore_table()
+    assert desk.start("--until-empty").ends() == 0
+    assert desk.headlines() == ["Charged", "Cleared"]
+
+
 def test_an_edit_from_before_another_systems_snapshot_survives_a_lost_outbox(desk):
     desk.save(state("First"))
     desk.start("--until-empty").ends()
@@ -92,7 +104,9 @@ def test_a_forgotten_story_begins_again_after_a_reset(desk):
     assert desk.start("--until-empty").ends() == 3
     desk.vendor.program.run("stories", "reset", "harbour", "--yes")
     desk.vendor.operate("forget", "harbour", "--yes")
-    again = desk.vendor.program.attempt("outbox", "forget", "harbour", "--yes", "--outbox=outbox.db")
+    again = desk.vendor.program.attempt(
+        "outbox", "forget", "harbour", "--yes", "--outbox=outbox.db"
+    )
     assert again.returncode == 3 and "has no story" in again.stderr
     desk.save_event("harbour")
     desk.save(state("Back"))

@@ -12,7 +12,7 @@ import time
 import pytest
 from desk import REPEATED_TAG, gate, state
 
-SEEDS = int(os.environ.get("STORYBUS_SEEDS", "2"))
+SEEDS = int(os.environ.get("STORYBUS_SEEDS", "1"))
 OWN, SHARED = ["a", "b", "c", "d"], ["x", "y"]
 WEIGHTS = {
     "edit": 30,

@@ -9,8 +9,8 @@ CREATE TABLE IF NOT EXISTS sender_stories (
     -- Which database has written this row. After a failover or a restore it differs, and the relay reads the bus's
     -- snapshot before it trusts this one. An empty text has the same effect.
     generation TEXT NOT NULL,
-    -- 1 if the snapshot was read from the bus.
-    is_adopted BIGINT NOT NULL,
+    -- When the relay has last read the story from the bus.
+    read_at BIGINT,
     -- The last snapshot that the bus has accepted, and the program's last state.
     snapshot TEXT,
     last_state TEXT,

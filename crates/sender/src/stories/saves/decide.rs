@@ -91,6 +91,7 @@ pub(super) fn build(
     let known_number = story.number();
     if let BusSnapshot::Found(snapshot) = on_bus {
         story.adopt(*snapshot, &system);
+        story.read_at = Some(now);
     }
     let is_lagging = |at: Millis| (at..at.plus(LONGEST_LAG)).contains(&now);
     if story.is_stale && story.number() <= known_number && save.refused_at.is_some_and(is_lagging) {
@@ -101,7 +102,9 @@ pub(super) fn build(
     if let Some(last) = &story.snapshot {
         let is_first_takedown =
             takedown.is_some() && !story_type(&last.parsed.payload).is_some_and(StoryType::is_takedown);
-        if !is_first_takedown && (story.is_adopted || is_old(save, now)) && is_older(save, last, now) {
+        // Any other older save is from a transaction that has committed late.
+        let may_be_restored = story.read_at.is_some_and(|at| save.created_at <= at) || is_old(save, now);
+        if !is_first_takedown && may_be_restored && is_older(save, last, now) {
             return superseded();
         }
     }
@@ -306,7 +309,6 @@ pub(super) fn settle(save: &Save, message: Option<SentMessage>, story: &mut Know
 
 fn note_delivery(save: &Save, envelope: Vec<u8>, story: &mut KnownStory) {
     story.snapshot = String::from_utf8(envelope).ok().and_then(AcceptedSnapshot::parse);
-    story.is_adopted = false;
     if let Ok(StoryState(state)) = save.story_state() {
         story.last_state = state;
     } else if let Some(takedown) = save.takedown() {

@@ -40,8 +40,8 @@ pub(super) struct KnownStory {
     pub(super) snapshot: Option<AcceptedSnapshot>,
     /// The program's last state, with which the next one is compared.
     pub(super) last_state: Members,
-    /// Whether the snapshot was read from the bus.
-    pub(super) is_adopted: bool,
+    /// When the story was last read from the bus. A lost or restored outbox may have sent any save from before.
+    pub(super) read_at: Option<Millis>,
     /// Whether the bus may have a later snapshot: after a refusal, a failover or a restore.
     pub(super) is_stale: bool,
 }
@@ -65,6 +65,6 @@ impl KnownStory {
             state.remove("compliance");
             self.last_state = state;
         }
-        (self.snapshot, self.is_adopted) = (Some(snapshot), true);
+        self.snapshot = Some(snapshot);
     }
 }

@@ -72,7 +72,7 @@ static LOAD: LazyLock<Sql> = LazyLock::new(|| {
         format!(
             "SELECT s.id, s.save_key, s.story_id, s.state, s.message_type, {system}, s.topic, s.created_at,
                 s.message_id, s.refusals, s.refused_at, s.fault, {payload},
-                t.generation, t.is_adopted, t.snapshot, t.last_state,
+                t.generation, t.read_at, t.snapshot, t.last_state,
                 o.state, o.last_status, o.last_rule, o.last_detail, o.payload
              FROM storybus_saves AS s {JOINS}
              WHERE s.id {{in}} SELECT CAST(value ->> 0 AS BIGINT) FROM {{rows}} {{end}} ORDER BY s.id"
@@ -105,11 +105,11 @@ static WRITE_SAVES: LazyLock<Sql> = LazyLock::new(|| {
 /// It is bound, because a server logs the text of a query that fails.
 static WRITE_STORIES: LazyLock<Sql> = LazyLock::new(|| {
     Sql::new(
-        "INSERT INTO sender_stories (target, story_id, generation, is_adopted, snapshot, last_state)
-         SELECT $2, value ->> 'story_id', value ->> 'generation', CAST(value ->> 'is_adopted' AS BIGINT),
+        "INSERT INTO sender_stories (target, story_id, generation, read_at, snapshot, last_state)
+         SELECT $2, value ->> 'story_id', value ->> 'generation', CAST(value ->> 'read_at' AS BIGINT),
             value ->> 'snapshot', value ->> 'last_state' FROM {rows} WHERE TRUE
          ON CONFLICT (target, story_id) DO UPDATE SET generation = excluded.generation,
-            is_adopted = excluded.is_adopted, snapshot = excluded.snapshot, last_state = excluded.last_state",
+            read_at = excluded.read_at, snapshot = excluded.snapshot, last_state = excluded.last_state",
     )
     .bound()
 });
@@ -147,7 +147,7 @@ pub(super) struct SaveUpdate {
 pub(super) struct StoryUpdate {
     story_id: String,
     generation: String,
-    is_adopted: i64,
+    read_at: Option<Millis>,
     snapshot: Option<String>,
     last_state: String,
 }
@@ -236,7 +236,7 @@ impl SaveTables<'_> {
         let last_state = row.text_or_null(16)?;
         let story = KnownStory {
             is_stale: row.text_or_null(13)?.is_some_and(|it| it != self.generation),
-            is_adopted: row.int_or_null(14)? == Some(1),
+            read_at: row.int_or_null(14)?.map(Millis),
             snapshot: row.text_or_null(15)?.and_then(AcceptedSnapshot::parse),
             last_state: last_state
                 .and_then(|it| serde_json::from_str(&it).ok())
@@ -263,7 +263,7 @@ impl SaveTables<'_> {
             } else {
                 self.generation.clone()
             },
-            is_adopted: story.is_adopted.into(),
+            read_at: story.read_at,
             snapshot: story.snapshot.map(|it| it.envelope),
             last_state: json!(story.last_state).to_string(),
         }
