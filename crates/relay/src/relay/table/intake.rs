@@ -119,7 +119,9 @@ impl TableReader {
             "SELECT {COLUMNS} FROM {BY_STATE} WHERE state = 'new' AND {others} AND {} ORDER BY id LIMIT {limit}",
             turn.as_deref().unwrap_or("TRUE")
         );
-        let answer = server.query(format!("SELECT {IS_READ_ONLY}; {select}")).await;
+        let has_saves = self.saves.has_new_rows_sql();
+        let poll = format!("SELECT {IS_READ_ONLY}, {has_saves}; {select}");
+        let answer = server.query(poll).await;
         if turn.is_some() {
             self.turns.rest(began, self.clock.elapsed());
             // The server has ended a search that took too long. The lowest ids still go on.
@@ -128,10 +130,11 @@ impl TableReader {
             }
         }
         match answer?.split_first() {
-            Some((is_read_only, rows)) if column::<i64>(is_read_only, 0)? == 0 => Ok((
-                rows.iter().map(TableRow::read).collect::<Result<_, _>>()?,
-                turn.is_some(),
-            )),
+            Some((flags, rows)) if column::<i64>(flags, 0)? == 0 => {
+                self.saves.has_new_rows = column::<i64>(flags, 1)? != 0;
+                let rows = rows.iter().map(TableRow::read).collect::<Result<_, _>>()?;
+                Ok((rows, turn.is_some()))
+            }
             _ => Err(TableError::read_only()),
         }
     }

@@ -24,6 +24,7 @@ const BY_ID: &str = "storybus_saves FORCE INDEX (PRIMARY)";
 const BY_STATE: &str = "storybus_saves FORCE INDEX (storybus_saves_state)";
 /// Each poll names the locked rows, so there is a limit. Above it, no row is copied until the next sweep.
 const MAX_LOCKED: usize = 900;
+const REST_AFTER_DELETION: Duration = Duration::from_mins(10);
 /// A key that a program has made up may have any bytes, and the outbox stores only text.
 const KEY: &str = "IF(HEX(save_key) REGEXP '^([2-7].)*$', save_key, CAST(HEX(save_key) AS BINARY))";
 
@@ -54,12 +55,15 @@ pub(super) struct SaveCopier {
     finished: mpsc::Receiver<String>,
     /// Whether both databases have the table, and every unfinished row has been compared with the outbox.
     is_ready: bool,
+    /// The last result of [`has_new_rows_sql`](Self::has_new_rows_sql).
+    pub(super) has_new_rows: bool,
     /// The key of the outbox's newest save. If that is gone, a failover has lost rows.
     newest_key: Option<String>,
     /// The new rows that are copied, but that another transaction has kept from being marked.
     locked: BTreeSet<i64>,
     /// By the steady clock.
     next_sweep_at: Duration,
+    next_deletion_at: Duration,
     limit: ByteLimit,
     lookahead: Lookahead,
 }
@@ -71,9 +75,11 @@ impl SaveCopier {
             report,
             finished,
             is_ready: false,
+            has_new_rows: false,
             newest_key: None,
             locked: BTreeSet::new(),
             next_sweep_at: Duration::ZERO,
+            next_deletion_at: Duration::ZERO,
             limit: ByteLimit::default(),
             lookahead: Lookahead::default(),
         }
@@ -99,7 +105,9 @@ impl SaveCopier {
                 after_id = last_id;
             }
             self.is_ready = true;
-            delete_old(server).await?;
+            if began >= self.next_deletion_at && !delete_old(server).await? {
+                self.next_deletion_at = began + REST_AFTER_DELETION;
+            }
         }
         let now = SystemClock.elapsed();
         self.next_sweep_at = now + REST_AFTER_SWEEP.max(now.saturating_sub(began) * RESTS_PER_SWEEP);
@@ -138,11 +146,19 @@ impl SaveCopier {
         Ok(rows.get(BATCH - 1).map(|row| row.id))
     }
 
+    /// A condition that travels with the poll of `storybus_outgoing`, so that an idle table costs no round trip.
+    pub(super) fn has_new_rows_sql(&self) -> String {
+        match self.is_ready {
+            true => format!("EXISTS (SELECT 1 FROM {BY_STATE} WHERE state = 'new')"),
+            false => "FALSE".to_owned(),
+        }
+    }
+
     /// Copies the new rows with the lowest ids. Returns whether more may wait.
     ///
     /// It has no cursor, because a transaction may commit long after its insert.
     pub(super) async fn take(&mut self, server: &mut TableConnection) -> Result<bool, TableError> {
-        if !self.is_ready || self.locked.len() >= MAX_LOCKED {
+        if !self.is_ready || !self.has_new_rows || self.locked.len() >= MAX_LOCKED {
             return Ok(false);
         }
         let most = self.lookahead.rows().min(MAX_LOCKED - self.locked.len());
@@ -277,7 +293,8 @@ impl SaveCopier {
 }
 
 /// Deletes the rows that have been finished for a week, for at most a second. They have no payloads.
-async fn delete_old(server: &mut TableConnection) -> Result<(), TableError> {
+/// Returns whether more may wait.
+async fn delete_old(server: &mut TableConnection) -> Result<bool, TableError> {
     let end = SystemClock.elapsed() + Duration::from_secs(1);
     let is_old = format!(
         "finished_at < {} AND state NOT IN ('new', 'pending', 'parked')",
@@ -289,7 +306,7 @@ async fn delete_old(server: &mut TableConnection) -> Result<(), TableError> {
     while SystemClock.elapsed() < end {
         let old = server.numbers(select.clone()).await?;
         if old.is_empty() {
-            break;
+            return Ok(false);
         }
         // IGNORE skips a row that a foreign key refers to.
         let delete = format!(
@@ -297,10 +314,10 @@ async fn delete_old(server: &mut TableConnection) -> Result<(), TableError> {
             list(lock_free_rows(server, &old, &is_old).await?)
         );
         if server.numbers(delete).await?.iter().all(|deleted| *deleted == 0) {
-            break;
+            return Ok(false);
         }
     }
-    Ok(())
+    Ok(true)
 }
 
 /// The server gives the same error for a missing table and for a missing grant.
