@@ -54,7 +54,12 @@
 //! The feature `validate` is off by default. It lets a [`StoryOutbox`] check each message as a bus does.
 
 #![cfg_attr(
-    not(all(feature = "sqlite", feature = "postgres", feature = "relay")),
+    not(all(
+        feature = "sqlite",
+        feature = "postgres",
+        feature = "relay",
+        feature = "validate"
+    )),
     allow(unused, reason = "what a missing feature would use")
 )]
 

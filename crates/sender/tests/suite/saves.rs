@@ -172,7 +172,7 @@ on_both! {
                 payload: Some(payload),
                 ..CopiedSave::default()
             };
-            db.outbox.copy_saves(&[copied.clone(), copied]).await.unwrap();
+            db.outbox.copy_saves(&[copied.clone(), copied]).await.expect("copied");
         }
         it.deliver_all().await;
         assert_eq!(it.results().await, ["delivered", "delivered save.ended_last_snapshot"].repeat(5));
@@ -198,7 +198,7 @@ on_both! {
         let mut it = SaveFixture::new(&db, &db.outbox).await;
         it.save(&state("a", "Overtaken")).await;
         let failures = async || {
-            let counts = db.outbox.stats().await.unwrap().counts.into_iter();
+            let counts = db.outbox.stats().await.expect("stats").counts.into_iter();
             counts.filter(|it| it.state != State::Pending).count()
         };
         // The relay parks a refused message that is in doubt.
@@ -237,14 +237,14 @@ on_both! {
             it.save(&state).await;
             let back = days * DAY.as_millis();
             it.program.run(&format!("UPDATE storybus_saves SET created_at = created_at - {back} WHERE state = 'new'")).await;
-            assert!(db.outbox.stats().await.unwrap().oldest_pending_ms >= u64::try_from(back).ok());
+            assert!(db.outbox.stats().await.expect("stats").oldest_pending_ms >= u64::try_from(back).ok());
             it.deliver_all().await;
         }
         assert_eq!(it.headlines().await, ["PLANNED First", "PLANNED Late", "KILLED Late"]);
         it.save(&state("b", "Waiting")).await;
         for (days, rows) in [(6, 5), (2, 1)] {
             db.advance(DAY * days);
-            db.outbox.purge_saves().await.unwrap();
+            db.outbox.purge_saves().await.expect("purged");
             assert_eq!(it.program.int(kept).await, rows);
         }
     }
