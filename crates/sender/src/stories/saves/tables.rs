@@ -118,8 +118,11 @@ static WRITE_STORIES: LazyLock<Sql> = LazyLock::new(|| {
 const FAILED_MESSAGES: &str =
     "target = $2 AND key {in} SELECT value ->> 0 FROM {rows} {end} AND state || '' IN ('refused', 'parked')";
 
-static LEAVE_GROUPS: LazyLock<Sql> =
-    LazyLock::new(|| Sql::new(&format!("UPDATE sender_log SET turn = NULL WHERE {FAILED_MESSAGES} RETURNING id")));
+static LEAVE_GROUPS: LazyLock<Sql> = LazyLock::new(|| {
+    Sql::new(&format!(
+        "UPDATE sender_log SET turn = NULL WHERE {FAILED_MESSAGES} RETURNING id"
+    ))
+});
 
 static DELETE_MESSAGES: LazyLock<Sql> =
     LazyLock::new(|| Sql::new(&format!("DELETE FROM sender_log WHERE {FAILED_MESSAGES}")));
