@@ -91,7 +91,7 @@ def refused_producer(stack: Stack, workspace: Workspace) -> None:
 
 
 def slow_consumers(stack: Stack, workspace: Workspace) -> None:
-    """The emulator measures no ages, so the drill reports them as SQS would."""
+    """The emulator measures no ages or counts, so the drill reports them as SQS would."""
     role = reader_role(stack)
     ages = {
         workspace.consumer().id: (3000, "behind"),
@@ -105,13 +105,16 @@ def slow_consumers(stack: Stack, workspace: Workspace) -> None:
         queue = [{"Name": "QueueName", "Value": f"{stack.name}-{consumer}.fifo"}]
         point = {"MetricName": "ApproximateAgeOfOldestMessage", "Dimensions": queue}
         points = [{**point, "Value": age, "Timestamp": time.time() - 120}]
+        for name, count in (("NumberOfMessagesSent", 120), ("NumberOfMessagesDeleted", 80)):
+            points.append({**points[0], "MetricName": name, "Value": count})
         stack.aws("cloudwatch").put_metric_data(Namespace="AWS/SQS", MetricData=points)
     for row in status(stack, workspace)["consumers"]:
         said = "".join(hint["why"].partition(",")[0] for hint in row["hints"])
-        # The endpoint counts as slow only until the first request to it has failed.
-        if any("has failed every recent request" in hint["why"] for hint in row["hints"]):
-            said = said.replace("stalled", "behind")
         check((row.get("oldest_age_seconds"), said) == ages[row["client_id"]], f"status says {row}")
+
+    # The bus waits only a second for CloudWatch, which a busy emulator can exceed.
+    health = f"consumers/{next(iter(ages))}/health"
+    wait_for("the counts of SQS", lambda: "120 arrived and 80 left" in str(workspace.admin(health)))
 
     pulling, _, pushed, _ = (f"admin/tenants/{workspace.id}/consumers/{id}" for id in ages)
     workspace.operator.patch(pushed, {"push_url": None})

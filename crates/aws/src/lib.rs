@@ -30,7 +30,7 @@ mod partition;
 mod pending;
 mod ports;
 mod push_sources;
-mod queue_age;
+mod queue_metrics;
 pub mod registry;
 pub mod resources;
 mod settling;

@@ -13,7 +13,7 @@
 //! | `cloudwatch:PutMetricAlarm` | 3 | two for a new or changed consumer; throttled calls are retried |
 //! | `cloudwatch:DeleteAlarms` | 3 | the teardown deletes 100 alarms with each call, at most 2 a second |
 //! | `cloudwatch:DescribeAlarms` | 9 | one call lists 100 alarms; only the teardown makes it |
-//! | `cloudwatch:GetMetricStatistics` | 400 | one for a step of a replay that waits for the archive, one for the age of a queue's oldest message, and in a sweep one for a busy archive and two for each workspace |
+//! | `cloudwatch:GetMetricStatistics` | 400 | one for a step of a replay that waits for the archive, one for the age of a queue's oldest message, two for the pace of a consumer that is late, and in a sweep one for a busy archive and two for each workspace |
 //! | `sns:ListSubscriptionsByTopic` | 30 | the sweeper looks at 10 topics a second |
 //! | `sns:Subscribe` | 100 | one for a new consumer |
 //! | `sns:Unsubscribe` | 100 | one for a deleted consumer; the teardown deletes the topics instead |

@@ -116,6 +116,7 @@ fn notice(v: &Visit) -> Option<String> {
         "deleted" => "Deleted.".to_owned(),
         "paused" => "Paused.".to_owned(),
         "resumed" => "Resumed.".to_owned(),
+        "sending" => "The bus sends the waiting messages now, on AWS within a minute.".to_owned(),
         "reset" => format!("Reset. {RESET_NOTE}"),
         "dismissed" => "The refusals are dismissed. The story has not changed.".to_owned(),
         "takedowns-dismissed" => format!("Dismissed {}.", count("takedown")),

@@ -61,9 +61,9 @@ pub enum FailurePattern {
     AmongSuccesses,
     /// Its first receive has lasted for two visibility timeouts, and at least a minute.
     Held,
-    /// No message has succeeded lately, so the consumer may have an outage.
+    /// Several messages have failed since the last success, so the consumer may have an outage.
     NothingSucceeds,
-    /// Others have succeeded lately, but it has failed too seldom to be blamed, or only while nothing succeeded.
+    /// It has failed, and the evidence does not show whether it or its consumer is at fault.
     AwaitsRetry,
     /// The endpoint takes messages again, and this one still waits for the `Retry-After` of its last answer.
     RetryAfter,

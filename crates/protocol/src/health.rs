@@ -47,9 +47,7 @@ pub struct Health {
     /// How its push endpoint answers, if it has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub push: Option<PushStatus>,
-    /// Whether it may be slow and not stopped, although it has not called lately: its endpoint's last
-    /// request succeeded, its program may still work on a message, or on AWS only the age of its oldest
-    /// message is known.
+    /// Whether its finding has the cause `behind`, and names no message.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub behind: bool,
     /// Its oldest message, if that has failed or is held for long. For an endpoint, it is the oldest one

@@ -113,8 +113,8 @@ impl NextStep {
                  restart a program that hangs. Give up no message during an outage."
             }
             Self::AwaitRetry => {
-                "Other messages have succeeded lately, and this one may too. Wait for its next attempt, and read the \
-                 consumer's log."
+                "The bus cannot tell yet whether the message or the consumer is at fault. Wait for its next attempt, \
+                 and read the consumer's log."
             }
             Self::GiveUp { .. } => {
                 "Other messages succeed. If only this message fails, move it to the dead letters, so that its story \

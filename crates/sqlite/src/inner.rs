@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use storybus_core::domain::time::Millis;
 use storybus_core::ports::StoreError;
 use storybus_protocol::id::WorkspaceId;
 
@@ -17,6 +18,8 @@ use crate::write::writer::Writer;
 pub(crate) struct Inner {
     pub(crate) registry: Arc<Registry>,
     pub(crate) clock: Arc<EngineClock>,
+    /// Since when the queues have recorded their traffic.
+    pub(crate) opened_at: Millis,
     pub(crate) notes: Arc<Notes>,
     pub(crate) status: Arc<Status>,
     pub(crate) recent_stories: Arc<RecentStories>,

@@ -7,12 +7,14 @@
 use std::collections::{BTreeMap, HashMap};
 use std::ops::Bound;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use rusqlite::Connection as Database;
 use storybus_core::domain::connection::{Connection, Role, Workspace};
 use storybus_core::domain::delivery::QueueKey;
 use storybus_core::domain::filter::Filter;
+use storybus_core::domain::flow::FlowRecorder;
+use storybus_core::domain::time::Millis;
 use storybus_protocol::id::{ConnectionId, ConnectionKind, WorkspaceId};
 
 use crate::error::Failure;
@@ -30,6 +32,7 @@ pub(crate) struct Queue {
     /// purged.
     floor: AtomicI64,
     signal: OnceLock<Box<Signal>>,
+    flow: Mutex<FlowRecorder>,
 }
 
 impl Queue {
@@ -41,6 +44,7 @@ impl Queue {
             revocations: AtomicU64::new(0),
             floor: AtomicI64::new(floor),
             signal: OnceLock::new(),
+            flow: Mutex::default(),
         }
     }
 
@@ -58,6 +62,11 @@ impl Queue {
 
     pub(crate) fn signal(&self) -> &Signal {
         self.signal.get_or_init(Box::default)
+    }
+
+    /// Its traffic since the database was opened.
+    pub(crate) fn flow(&self) -> MutexGuard<'_, FlowRecorder> {
+        self.flow.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// From now on receives end, or find nothing, or find what waits again.
@@ -206,6 +215,13 @@ impl Registry {
 
     pub(crate) fn queue_of_id(&self, id: i64) -> Option<Arc<Queue>> {
         self.read().queues_by_id.get(&id).cloned()
+    }
+
+    /// Counts a message that has entered each of these queues.
+    pub(crate) fn note_arrival(&self, queues: &[i64], now: Millis) {
+        for queue in queues.iter().filter_map(|id| self.queue_of_id(*id)) {
+            queue.flow().note_arrival(now);
+        }
     }
 
     /// The next live queue after an id.

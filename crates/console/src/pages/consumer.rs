@@ -87,16 +87,14 @@ pub(crate) async fn dismiss_takedowns(v: &Visit) -> Answer {
     form.handle(v, write).await
 }
 
-async fn set_paused(v: &Visit, paused: bool) -> Answer {
+/// `done` chooses the notice of the next page.
+async fn set_paused(v: &Visit, paused: bool, done: &str) -> Answer {
     let members = ConsumerMembers {
         paused: Some(paused),
         ..ConsumerMembers::default()
     };
     v.queue(ControlQueue).await?.consumer_update(&members).await?;
-    redirect(
-        v.about("consumer")
-            .with("done", if paused { "paused" } else { "resumed" }),
-    )
+    redirect(v.about("consumer").with("done", done))
 }
 
 pub(crate) async fn pause(v: &Visit) -> Answer {
@@ -106,14 +104,14 @@ pub(crate) async fn pause(v: &Visit) -> Answer {
         false => "It gets no messages until you resume it. Messages wait for up to 14 days.",
     };
     let form = confirmation(v, "Pause").await?.says(effect);
-    form.handle(v, set_paused(v, true)).await
+    form.handle(v, set_paused(v, true, "paused")).await
 }
 
 pub(crate) async fn resume(v: &Visit) -> Answer {
     let form = confirmation(v, "Resume")
         .await?
         .says("It receives the waiting messages, each story in order.");
-    form.handle(v, set_paused(v, false)).await
+    form.handle(v, set_paused(v, false, "resumed")).await
 }
 
 /// Resuming a consumer also ends the back-offs of its endpoint.
@@ -121,7 +119,7 @@ pub(crate) async fn send_waiting(v: &Visit) -> Answer {
     let form = confirmation(v, "Send all waiting messages to")
         .await?
         .says("The bus sends them now, whatever their back-off and Retry-After are. If the consumer is paused, this resumes it.");
-    form.handle(v, set_paused(v, false)).await
+    form.handle(v, set_paused(v, false, "sending")).await
 }
 
 pub(crate) async fn enable(v: &Visit) -> Answer {

@@ -1,7 +1,7 @@
 //! Prints the bus's findings about a consumer: each cause as a sentence, and each next step as a link.
 
 use storybus_protocol::finding::{Finding, FindingCause as Cause, NextStep, Severity};
-use storybus_protocol::health::{FailurePattern, Health, Problem};
+use storybus_protocol::health::{Health, Problem};
 use storybus_protocol::push::LastAnswer;
 use storybus_protocol::rights::Action;
 
@@ -165,24 +165,32 @@ fn sentence(v: &Visit, health: &Health, finding: &Finding) -> String {
         Cause::NoSecret => "has no secret and cannot log in".to_owned(),
         Cause::NotReading { since: Some(at) } => format!("has not received since {}", time(*at)),
         Cause::NotReading { since: None } => "is not receiving".to_owned(),
-        Cause::Slow => "is slow or has just stopped".to_owned(),
+        Cause::Behind {
+            failing,
+            last_failure,
+            ..
+        } => match (failing, last_failure) {
+            (Some(failing), _) => {
+                let attempts = text::count(failing.attempts, "attempt");
+                stalled(&format!("its oldest message has had {attempts}"), last_failure)
+            }
+            (None, Some(last)) => format!("is behind (last failure: {last})"),
+            (None, None) => "is behind".to_owned(),
+        },
         Cause::CatchingUp => "is catching up".to_owned(),
         Cause::BusHeld => "gets nothing until an admin resumes the restored bus".to_owned(),
         Cause::WaitsForDemo => "belongs to the demo, which has ended".to_owned(),
-        Cause::NotAcknowledging { since: Some(at) } => {
-            format!("receives but has not acknowledged since {}", time(*at))
+        Cause::NothingSucceeds {
+            failing: Some(failing),
+        } => {
+            let times = text::count(failing.attempts, "time");
+            format!("receives messages, and nothing succeeds. It has received the oldest {times}")
         }
-        Cause::NotAcknowledging { since: None } => "receives but does not acknowledge".to_owned(),
+        Cause::NothingSucceeds { failing: None } => "receives messages, and nothing succeeds".to_owned(),
         Cause::MessageFails { failing } => {
             let times = text::count(failing.attempts, "time");
-            match failing.pattern {
-                FailurePattern::NothingSucceeds => {
-                    format!("receives messages, and nothing succeeds. It has received the oldest {times}")
-                }
-                _ => format!("has received one message {times} without acknowledging it"),
-            }
+            format!("has received one message {times} without acknowledging it")
         }
-        Cause::RejectsAll => "turns its messages into dead letters, and nothing succeeds".to_owned(),
         Cause::EndpointGone => "has an endpoint that answered 410 Gone".to_owned(),
         Cause::PushesSwitchedOff => stalled("the bus was started without pushes", &None),
         Cause::EndpointAskedToWait { until } => {
@@ -193,11 +201,7 @@ fn sentence(v: &Visit, health: &Health, finding: &Finding) -> String {
         Cause::EndpointFails {
             failing,
             last_failure,
-        } => stalled(
-            Cause::why_pushes_fail(failing.as_ref(), last_failure.as_ref()),
-            last_failure,
-        ),
-        Cause::EndpointSlow => stalled("its endpoint is slow", &None),
+        } => stalled(Cause::why_pushes_fail(failing.as_ref()), last_failure),
         Cause::DeadLetters => {
             return format!(
                 "{name} could not process {}{}.",
@@ -224,6 +228,12 @@ fn sentence(v: &Visit, health: &Health, finding: &Finding) -> String {
         sentence += &format!(", with {} more in flight", text::number(queue.in_flight));
     }
     sentence.push('.');
+    if let Cause::Behind {
+        counts: Some(counts), ..
+    } = finding.cause
+    {
+        sentence += &format!(" {}.", text::capitalised(&counts.to_string()));
+    }
     if let Some(trend) = finding.trend {
         sentence += &format!(" Its queue {trend}.");
     }

@@ -74,7 +74,7 @@ fn a_producer_learns_nothing_of_a_consumers_failures_or_its_pause() {
         [&world.admin, &room.producer]
             .map(|client| world.get(&world.sign_in(client), &page).text().contains(text))
     };
-    assert_eq!(who_reads("Nothing succeeds"), [true, false]);
+    assert_eq!(who_reads("Wait for its next attempt"), [true, false]);
     world.manage("PATCH", &consumer, json!({"paused": true}));
     assert_eq!(who_reads("consumer is paused"), [true, false]);
 }

@@ -43,10 +43,9 @@ fn the_overview_leads_to_the_message_that_blocks_a_consumer() {
         world.call(&room.consumer, "GET", &messages, json!({}));
     }
     let overview = world.get(&cookie, "overview");
-    overview.says("rundown receives messages, and nothing succeeds. It has received the oldest 2 times");
-    let details = world.get(&cookie, &overview.link("See the details"));
+    overview.says("rundown is behind: its oldest message has had 2 attempts");
     world
-        .get(&cookie, &details.link("Open the message"))
+        .get(&cookie, &overview.link("Open the message"))
         .says(first["message_id"].as_str().unwrap());
 }
 

@@ -73,7 +73,12 @@ fn an_operator_finds_why_a_story_waits_and_frees_it() {
     (0..2).for_each(|_| world.push(&room, &room.consumer.id));
     let cookie = world.sign_in(&world.create("operators", json!({"name": "o", "role": "operator"})));
     let consumer = world.get(&cookie, &room.page("consumer"));
-    let attempts = world.get(&cookie, &consumer.says("Stalled").link("Show the attempts"));
+    let attempts = world.get(
+        &cookie,
+        &consumer
+            .says("(last failure: HTTP 500)")
+            .link("Show the attempts"),
+    );
     attempts
         .says("Holding up a story")
         .says("cannot store <Harbour> fire");
@@ -214,4 +219,19 @@ fn the_page_of_a_failing_message_shows_the_last_response() {
     for cookie in [world.sign_in(&viewer), world.sign_in(&room.producer)] {
         assert!(!world.get(&cookie, &address).text().contains("cannot store"));
     }
+}
+
+#[test]
+fn sending_all_waiting_messages_keeps_the_last_failure() {
+    let world = World::new();
+    let (room, cookie) = (pushed_room(&world), world.sign_in(&world.admin));
+    world.publish(&room, world.snapshot(&room, "<Harbour> fire"));
+    (0..2).for_each(|_| world.push(&room, &room.consumer.id));
+    let sent = world.submit(&cookie, &world.get(&cookie, &room.page("push-retry-all")), &[]);
+    let page = world.get(&cookie, sent.header("location"));
+    let text = page.says("is behind (last failure: HTTP 500)").text();
+    assert!(
+        !text.contains("Resumed") && !text.contains("concurrency"),
+        "{text}"
+    );
 }

@@ -10,6 +10,7 @@ pub mod dead_letter;
 pub mod delivery;
 pub mod envelope;
 pub mod filter;
+pub mod flow;
 pub mod grants;
 pub mod job;
 pub mod kill_notice;

@@ -5,15 +5,15 @@ use std::time::Duration;
 use super::token_cache::locked;
 use crate::bus::Bus;
 use crate::domain::connection::Connection;
+use crate::domain::flow::CallTimes;
 use crate::domain::time::Millis;
 use crate::ports::memos::bookkeeping;
 use crate::ports::{Memo, StoreError};
 
 /// Each kind of call of a consumer is recorded once in this time.
 pub const CALL_RESOLUTION: Duration = Duration::from_secs(60);
-/// So long without an acknowledgment may have been an outage. With the libraries' delays, a message is
-/// received for the third time 90 seconds after the first.
-const POSSIBLE_OUTAGE: Duration = Duration::from_secs(90);
+/// Of so many acknowledgments, the times are kept.
+const ACKNOWLEDGMENTS_KEPT: usize = 10;
 
 /// A call of a consumer.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -49,7 +49,7 @@ impl Bus {
             }
             recorded.insert(key.to_owned(), now);
         }
-        match bookkeeping(&*self.ports.memos, self.renew_call(client, call, &memo, now)).await {
+        match bookkeeping(&*self.ports.memos, self.renew_call(call, &memo, now)).await {
             Ok(stored) => drop(locked(&self.recorded_calls).insert(key.to_owned(), stored)),
             Err(error) => tracing::warn!(%consumer, %error, "cannot record the time of a consumer's call"),
         }
@@ -59,25 +59,25 @@ impl Bus {
     /// On AWS many processes serve a consumer, and a write costs five reads.
     async fn renew_call(
         &self,
-        client: &Connection,
         call: Call,
-        memo: &Memo<Millis>,
+        memo: &Memo<CallTimes>,
         now: Millis,
     ) -> Result<Millis, StoreError> {
         let stored = memo.get(&*self.ports.memos).await?;
+        let mut times = stored.map(CallTimes::into_vec).unwrap_or_default();
         // A time far ahead comes from a wrong clock, and must not stop the records.
-        if let Some(at) =
-            stored.filter(|at| now.minus(CALL_RESOLUTION) < *at && *at < now.plus(CALL_RESOLUTION))
-        {
-            return Ok(at.min(now));
+        times.retain(|at| *at < now.plus(CALL_RESOLUTION));
+        if let Some(at) = times.last().filter(|at| now.minus(CALL_RESOLUTION) < **at) {
+            return Ok(now.min(*at));
         }
-        // First, so that no reader sees the acknowledgment without the recovery.
-        if call == Call::Acknowledge && stored.unwrap_or(client.created_at).until(now) >= POSSIBLE_OUTAGE {
-            Memo::last_recovery(&client.id)
-                .put(&*self.ports.memos, &now, now)
-                .await?;
-        }
-        memo.put(&*self.ports.memos, &now, now).await?;
+        times.push(now);
+        let renewed = match call {
+            Call::Acknowledge => {
+                CallTimes::Several(times.split_off(times.len().saturating_sub(ACKNOWLEDGMENTS_KEPT)))
+            }
+            Call::Receive | Call::Release => CallTimes::One(now),
+        };
+        memo.put(&*self.ports.memos, &renewed, now).await?;
         Ok(now)
     }
 }

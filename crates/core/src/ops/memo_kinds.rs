@@ -18,6 +18,7 @@ use super::push::{ATTEMPTS_KEPT_FOR, EndpointState, PlacedOrder, WaitingMessage}
 use super::reordered_events::ReorderSearch;
 use super::restore::ResendReport;
 use super::session::{SESSION_LIFETIME, StoredTicket, TICKET_LIFETIME};
+use crate::domain::flow::CallTimes;
 use crate::domain::record::StoryKey;
 use crate::domain::time::Millis;
 use crate::ports::activity::ACTIVITY_RETENTION;
@@ -47,7 +48,7 @@ impl Memo<Option<(WorkspaceId, [u8; 16])>> {
     }
 }
 
-impl Memo<Millis> {
+impl Memo<CallTimes> {
     /// Without it, the consumer seems never to have asked for messages, until it next does.
     pub fn last_receive(consumer: &ConnectionId) -> Self {
         Self::new(format!("received/{consumer}"), MONTH)
@@ -59,13 +60,7 @@ impl Memo<Millis> {
         Self::new(format!("released/{consumer}"), MONTH)
     }
 
-    /// Its first acknowledgment after a time without any. Without it, a message that has failed only during
-    /// an outage seems to fail among good ones, until its next attempt.
-    pub fn last_recovery(consumer: &ConnectionId) -> Self {
-        Self::new(format!("recovered/{consumer}"), MONTH)
-    }
-
-    /// Without it, the consumer seems never to have acknowledged, until it next does.
+    /// It keeps ten times. Without it, the consumer seems never to have acknowledged, until it next does.
     pub fn last_acknowledgment(consumer: &ConnectionId) -> Self {
         Self::new(format!("acknowledged/{consumer}"), MONTH)
     }

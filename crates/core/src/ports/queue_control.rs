@@ -10,6 +10,7 @@ use super::StoreError;
 use super::audit::AuditEntry;
 use crate::domain::archived::Position;
 use crate::domain::delivery::QueueKey;
+use crate::domain::flow::{QueueEvents, QueueFlow};
 use crate::domain::job::Turn;
 use crate::domain::message::Attributes;
 use crate::domain::time::Millis;
@@ -166,6 +167,17 @@ pub trait QueueControl: Send + Sync {
     /// The age of the oldest message when it was last measured, if the engine cannot look into its
     /// queues. The value may be some minutes old, and is missing if it cannot be read.
     async fn measured_age(&self, _queue: &QueueKey, _now: Millis) -> Option<Duration> {
+        None
+    }
+
+    /// The queue's recent successes and redeliveries. An engine that cannot look into its queues knows no
+    /// successes, and a message only from its third receive on.
+    async fn events(&self, _queue: &QueueKey) -> Result<QueueEvents, StoreError> {
+        Ok(QueueEvents::default())
+    }
+
+    /// The arrivals and successes of the last minutes. They are missing if they cannot be read.
+    async fn flow(&self, _queue: &QueueKey, _now: Millis) -> Option<QueueFlow> {
         None
     }
 

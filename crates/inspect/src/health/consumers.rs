@@ -7,10 +7,11 @@ use storybus_core::domain::refusal::Refusal;
 use storybus_core::ops::admin::{Page, QueueStatus};
 use storybus_core::ops::refused_by_store;
 use storybus_protocol::demo::{DEMO_CONSUMERS, DEMO_WORKSPACE};
-use storybus_protocol::finding::Subject;
+use storybus_protocol::finding::{FindingCause, Subject};
 use storybus_protocol::health::{Health, Oldest};
 
-use super::diagnose::{ConsumerEvidence, LETTERS_READ, diagnose};
+use super::diagnose::{ConsumerEvidence, diagnose};
+use super::outcomes::Outcomes;
 use super::stall::QueueFront;
 use super::{evidence, failing};
 use crate::reader::Reader;
@@ -95,27 +96,22 @@ impl Reader {
             push.concurrency_limit = self.concurrency_limit(connection).await.map_err(refused)?;
         }
         let (pushed, now) = (endpoint.as_ref().zip(push.as_ref()), self.ports().clock.now());
+        let has_backlog = queue.visible + queue.in_flight > 0;
+        let mut outcomes = Outcomes::default();
+        if has_backlog {
+            let read = self.outcomes(&key, &evidence, endpoint.as_ref());
+            outcomes = read.await.map_err(refused)?;
+        }
         let failing = match &endpoint {
             Some(endpoint) => match endpoint.oldest_failing(now) {
                 Some((id, _)) => self
-                    .failing_push(connection, &key, endpoint, id)
+                    .failing_push(connection, &key, (endpoint, &outcomes), id)
                     .await
                     .map_err(refused)?,
                 None => None,
             },
-            None => (front.oldest).and_then(|oldest| failing::pulled(connection, &oldest, &evidence, now)),
+            None => (front.oldest).and_then(|oldest| failing::pulled(connection, &oldest, &outcomes, now)),
         };
-        front.pattern = failing.as_ref().map(|message| message.pattern);
-        let has_backlog = queue.visible + queue.in_flight > 0;
-        let mut dead_at = Vec::new();
-        if has_backlog && (queue.dead_lettered > 0 || queue.has_more_dead_letters) {
-            dead_at = self
-                .ports()
-                .dead_letters
-                .last_times(&key, LETTERS_READ)
-                .await
-                .map_err(refused)?;
-        }
         let (mut is_demo, mut is_held) = (false, false);
         if has_backlog {
             let workspace = self
@@ -128,7 +124,7 @@ impl Reader {
             is_demo = workspace.is_some_and(|it| it.name == DEMO_WORKSPACE)
                 && DEMO_CONSUMERS.contains(&connection.name.as_str());
         }
-        let known = ConsumerEvidence {
+        let mut known = ConsumerEvidence {
             subject: Subject::Consumer {
                 tenant: key.workspace.clone(),
                 client_id: key.consumer.clone(),
@@ -140,27 +136,29 @@ impl Reader {
             recorded: &evidence,
             push: pushed,
             failing: failing.as_ref(),
-            dead_at: &dead_at,
+            outcomes: &outcomes,
+            flow: None,
             is_demo,
             is_held,
             has_roles: self.ports().capabilities.role_arn_prefix.is_some(),
         };
-        let diagnosis = diagnose(&known, now);
+        // On AWS the counts cost two calls.
+        if known.is_late(now) && !connection.is_switched_off() {
+            known.flow = control.flow(&key, now).await;
+        }
+        let findings = diagnose(&known, now);
         Ok(Health {
-            problems: diagnosis
-                .findings
-                .iter()
-                .filter_map(|it| it.cause.problem())
-                .collect(),
-            findings: diagnosis.findings,
-            behind: diagnosis.is_behind,
+            problems: findings.iter().filter_map(|it| it.cause.problem()).collect(),
+            behind: (findings.iter())
+                .any(|it| matches!(it.cause, FindingCause::Behind { failing: None, .. })),
+            findings,
             push,
             client_id: key.consumer,
             tenant: key.workspace,
             name: connection.name.clone(),
             queue: queue.into(),
             last_receive_at: evidence.received_at.max(evidence.released_at),
-            last_acknowledge_at: evidence.acknowledged_at,
+            last_acknowledge_at: evidence.acknowledged_at(),
             depth: evidence.depth,
             oldest: front.oldest.map(|oldest| Oldest {
                 message_id: oldest.message_id,

@@ -6,32 +6,21 @@
 use std::time::Duration;
 
 use storybus_core::domain::connection::{Connection, Consumer};
+use storybus_core::domain::flow::QueueFlow;
 use storybus_core::domain::time::Millis;
 use storybus_core::ops::admin::QueueStatus;
 use storybus_core::ops::calls::CALL_RESOLUTION;
 use storybus_core::ops::push::EndpointState;
 use storybus_protocol::admin::Queue;
 use storybus_protocol::finding::{Finding, FindingCause as Cause, NextStep, QueueTrend, Severity, Subject};
-use storybus_protocol::health::{FailingMessage, FailurePattern, Problem};
+use storybus_protocol::health::{FailingMessage, FailurePattern};
 use storybus_protocol::push::{PushState, PushStatus};
 
 use super::evidence::{Evidence, RUNNING_WITHIN};
 use super::finding::{ConsumerFacts, finding};
-use super::stall::{QueueFront, Stall, is_delivering, reads_sqs, stall};
-use super::trend::trend;
-
-/// Of so many of the last dead letters, the times are read.
-pub(super) const LETTERS_READ: usize = 10;
-/// Fewer new dead letters may be a few bad messages in a row.
-const MANY_LETTERS: usize = 5;
-/// A dead letter is new for so long.
-const NEW_LETTER: Duration = Duration::from_mins(5);
-/// A backlog needs no attention if it is gone within this time.
-const LONGEST_CATCH_UP: Duration = Duration::from_mins(60);
-/// The same after a single falling sample, which may be chance.
-const LONGEST_UNCONFIRMED_CATCH_UP: Duration = Duration::from_mins(10);
-/// So many waiting messages are a backlog even while they are young.
-const BACKLOG: u64 = 20;
+use super::outcomes::Outcomes;
+use super::pace;
+use super::stall::{Backlog, QueueFront};
 
 /// All that is known about a consumer.
 pub(super) struct ConsumerEvidence<'a> {
@@ -43,8 +32,9 @@ pub(super) struct ConsumerEvidence<'a> {
     pub(super) recorded: &'a Evidence,
     pub(super) push: Option<(&'a EndpointState, &'a PushStatus)>,
     pub(super) failing: Option<&'a FailingMessage>,
-    /// When its last dead letters became ones.
-    pub(super) dead_at: &'a [Millis],
+    pub(super) outcomes: &'a Outcomes,
+    /// It is read only if messages are late.
+    pub(super) flow: Option<QueueFlow>,
     pub(super) is_demo: bool,
     /// Whether it has a backlog, and a restore keeps all consumers out.
     pub(super) is_held: bool,
@@ -52,24 +42,15 @@ pub(super) struct ConsumerEvidence<'a> {
     pub(super) has_roles: bool,
 }
 
-pub(super) struct Diagnosis {
-    /// The most urgent cause first.
-    pub(super) findings: Vec<Finding>,
-    /// As in [`Stall`].
-    pub(super) is_behind: bool,
-}
-
-pub(super) fn diagnose(evidence: &ConsumerEvidence<'_>, now: Millis) -> Diagnosis {
-    let ConsumerEvidence {
-        client,
-        consumer,
-        queue,
-        ..
-    } = *evidence;
+/// The most urgent cause first.
+pub(super) fn diagnose(evidence: &ConsumerEvidence<'_>, now: Millis) -> Vec<Finding> {
+    let ConsumerEvidence { client, queue, .. } = *evidence;
     let counts = Queue::from(queue.clone());
     let facts = ConsumerFacts {
         queue: &counts,
         concurrency_limit: evidence.push.and_then(|(_, status)| status.concurrency_limit),
+        works_steadily: evidence.is_succeeding(now)
+            && evidence.flow.as_ref().is_some_and(pace::works_steadily),
     };
     let found = |cause, trend| finding(evidence.subject.clone(), cause, trend, Some(&facts));
     let mut findings = Vec::from_iter(evidence.settings().map(|cause| found(cause, None)));
@@ -83,32 +64,8 @@ pub(super) fn diagnose(evidence: &ConsumerEvidence<'_>, now: Millis) -> Diagnosi
             _ => {}
         }
     }
-    let mut is_behind = false;
     if findings.is_empty() {
-        let stall = stall(
-            client,
-            consumer,
-            queue,
-            evidence.front,
-            evidence.recorded,
-            evidence.push,
-            now,
-        );
-        // A queue that drains into its dead letters does not catch up.
-        let trend =
-            trend(&evidence.recorded.depth, &counts, now).filter(|it| !evidence.is_draining(*it, now));
-        if evidence.is_held {
-            findings.extend(stall.map(|_| found(Cause::BusHeld, None)));
-        } else if trend.is_some_and(|it| evidence.is_catching_up(it, now))
-            && (stall.is_some() || queue.visible >= BACKLOG)
-        {
-            findings.push(found(Cause::CatchingUp, trend));
-        } else if let Some(stall) = stall {
-            let cause = evidence.cause_of(stall, now);
-            is_behind = stall.is_behind && cause != Cause::RejectsAll;
-            let has_trend = !matches!(cause, Cause::EndpointGone | Cause::RejectsAll);
-            findings.push(found(cause, trend.filter(|_| has_trend)));
-        }
+        findings.extend(evidence.delay(now).map(|(cause, trend)| found(cause, trend)));
     }
     let losses = [
         (
@@ -124,7 +81,7 @@ pub(super) fn diagnose(evidence: &ConsumerEvidence<'_>, now: Millis) -> Diagnosi
             .filter(|(applies, _)| *applies)
             .map(|(_, cause)| found(cause, None)),
     );
-    Diagnosis { findings, is_behind }
+    findings
 }
 
 impl ConsumerEvidence<'_> {
@@ -137,7 +94,7 @@ impl ConsumerEvidence<'_> {
             ..
         } = *self;
         // With messages in flight, it still has a token.
-        let needs_secret = queue.in_flight == 0 && !reads_sqs(consumer, queue) && self.push.is_none();
+        let needs_secret = queue.in_flight == 0 && !self.reads_sqs() && self.push.is_none();
         let paused = Cause::Paused {
             by: client.pause().map(|pause| pause.by.clone()),
             since: client.pause().map(|pause| pause.at),
@@ -150,109 +107,129 @@ impl ConsumerEvidence<'_> {
         causes.into_iter().flatten()
     }
 
-    fn new_letters(&self, now: Millis) -> impl Iterator<Item = Millis> {
-        self.dead_at
-            .iter()
-            .copied()
-            .filter(move |at| at.until(now) < NEW_LETTER)
+    /// Whether a role reads the consumer's queue, so that the bus sees none of its calls.
+    fn reads_sqs(&self) -> bool {
+        self.consumer.reader_role_arn.is_some() && self.queue.url.is_some() && self.queue.oldest_age.is_none()
     }
 
-    /// Whether new dead letters explain at least half of the queue's fall.
-    fn is_draining(&self, trend: QueueTrend, now: Millis) -> bool {
-        let (QueueTrend::Shrinks { per_minute, .. }, Some(first)) = (trend, self.new_letters(now).min())
-        else {
-            return false;
+    /// Whether it pulls, and has not called for longer than a program that runs.
+    fn is_silent(&self, now: Millis) -> bool {
+        // A program may work on a message for its whole visibility timeout without a call.
+        let visibility = Duration::from_secs(self.consumer.visibility_seconds.into());
+        let longest = match self.queue.in_flight {
+            0 => RUNNING_WITHIN,
+            _ => RUNNING_WITHIN.max(CALL_RESOLUTION + visibility),
         };
-        let count = self.new_letters(now).count();
-        count >= MANY_LETTERS
-            && 2 * 60 * count as u64 >= per_minute.saturating_mul(first.until(now).as_secs())
+        let called_at = self.recorded.called_at().max(self.outcomes.last_success());
+        let quiet = called_at.unwrap_or(self.client.created_at).until(now);
+        self.push.is_none() && !self.reads_sqs() && quiet >= longest
     }
 
-    fn is_catching_up(&self, trend: QueueTrend, now: Millis) -> bool {
-        let QueueTrend::Shrinks {
-            per_minute,
-            empty_in_seconds,
-        } = trend
-        else {
-            return false;
-        };
-        let depth = self.queue.visible + self.queue.in_flight;
-        let ends_soon = match empty_in_seconds {
-            Some(seconds) => seconds <= LONGEST_CATCH_UP.as_secs(),
-            None => depth <= per_minute.saturating_mul(LONGEST_UNCONFIRMED_CATCH_UP.as_secs() / 60),
-        };
-        let succeeds = match self.push {
-            Some((_, status)) => is_delivering(status, self.front.pattern, now),
-            None => reads_sqs(self.consumer, self.queue) || is_recent(self.recorded.acknowledged_at, now),
-        };
-        // After an outage, the oldest messages still wait for their delays.
-        ends_soon
-            && succeeds
-            && self
-                .front
-                .pattern
-                .is_none_or(|it| it == FailurePattern::AwaitsRetry)
+    fn has_succeeded_lately(&self, now: Millis) -> bool {
+        (self.outcomes.last_success()).is_some_and(|at| at.until(now) < RUNNING_WITHIN)
     }
 
-    /// A long handler may reject some messages right after an acknowledgment, and then work for minutes. So only
-    /// the dead letters count that came after every acknowledgment, recorded or not.
-    fn rejects_all(&self, now: Millis) -> bool {
-        let acknowledged_at = self.recorded.acknowledged_at;
-        let unrecorded_until = acknowledged_at.map(|at| at.plus(CALL_RESOLUTION));
-        let later = Vec::from_iter(self.new_letters(now).filter(|at| Some(*at) > unrecorded_until));
-        later.len() >= MANY_LETTERS
-            && is_recent(later.into_iter().max(), now)
-            && !is_recent(acknowledged_at, now)
-            && !reads_sqs(self.consumer, self.queue)
+    /// Whether the successes in the counts go on. Those of SQS are late, and include rejections.
+    fn is_succeeding(&self, now: Millis) -> bool {
+        self.has_succeeded_lately(now) || (self.reads_sqs() && self.push.is_none())
     }
 
-    fn cause_of(&self, stall: Stall, now: Millis) -> Cause {
-        let Evidence {
-            received_at,
-            released_at,
-            acknowledged_at,
-            ..
-        } = *self.recorded;
-        match (stall.problem, self.push, self.failing) {
-            (Problem::PushGone, ..) => Cause::EndpointGone,
-            (_, Some((_, status)), _) => self.cause_at_endpoint(status, stall),
-            (Problem::NotAcknowledging, _, Some(failing)) => Cause::MessageFails {
-                failing: failing.clone(),
-            },
-            _ if self.rejects_all(now) => Cause::RejectsAll,
-            (Problem::NotAcknowledging, ..) => Cause::NotAcknowledging {
-                since: acknowledged_at,
-            },
-            _ if self.is_demo => Cause::WaitsForDemo,
-            _ if stall.is_behind || is_recent(self.recorded.called_at(), now) => Cause::Slow,
-            _ => Cause::NotReading {
-                since: received_at.max(released_at),
-            },
+    /// Whether its messages have waited for too long.
+    pub(super) fn is_late(&self, now: Millis) -> bool {
+        let backlog = Backlog {
+            consumer: self.consumer,
+            queue: self.queue,
+            front: self.front,
+            samples: &self.recorded.depth,
+            push: self.push,
+            is_silent: self.is_silent(now),
+            has_succeeded_lately: self.has_succeeded_lately(now),
+        };
+        backlog.is_late(now)
+    }
+
+    /// Why its messages are late, if they are.
+    fn delay(&self, now: Millis) -> Option<(Cause, Option<QueueTrend>)> {
+        if self.push.is_some_and(|(_, it)| it.state == PushState::Gone) && !self.is_held {
+            return Some((Cause::EndpointGone, None));
         }
+        if !self.is_late(now) {
+            return None;
+        }
+        if self.is_held {
+            return Some((Cause::BusHeld, None));
+        }
+        let flow = self.flow.as_ref();
+        if let Some(cause) = self.endpoint_state().or_else(|| self.fault(now)) {
+            // The counts leave out the messages that become dead letters.
+            let has_trend = self.queue.dead_lettered == 0;
+            return Some((cause, flow.filter(|_| has_trend).and_then(pace::direction)));
+        }
+        let depth = self.queue.visible + self.queue.in_flight;
+        let catch_up = flow.and_then(|flow| pace::catch_up(flow, depth));
+        if catch_up.is_some() && self.is_succeeding(now) {
+            return Some((Cause::CatchingUp, catch_up));
+        }
+        let age = self.queue.oldest_age.or(self.queue.measured_age);
+        let last_failure = self.push.and_then(|(_, status)| status.last_failure.clone());
+        let behind = Cause::Behind {
+            counts: flow.and_then(|flow| pace::counts(flow, age)),
+            failing: self.failing.cloned(),
+            pushed: self.push.is_some(),
+            last_failure: last_failure
+                .filter(|it| self.failing.is_some() || Some(it.at) >= self.outcomes.last_success()),
+        };
+        Some((behind, None))
     }
 
-    fn cause_at_endpoint(&self, status: &PushStatus, stall: Stall) -> Cause {
-        let last_failure = status.last_failure.clone();
-        let fails = Cause::EndpointFails {
-            failing: self.failing.cloned(),
-            last_failure: last_failure.clone(),
-        };
-        match (status.state, self.front.pattern) {
+    fn pattern(&self) -> Option<FailurePattern> {
+        self.failing.map(|message| message.pattern)
+    }
+
+    /// The state of an endpoint in which the bus holds messages back.
+    fn endpoint_state(&self) -> Option<Cause> {
+        let (_, status) = self.push?;
+        Some(match (status.state, self.pattern()) {
             _ if status.switched_off => Cause::PushesSwitchedOff,
-            (_, Some(FailurePattern::AmongSuccesses)) => fails,
+            // One bad message can ask for a wait, too.
+            (_, Some(FailurePattern::AmongSuccesses)) => return None,
             (PushState::Throttled, _) => Cause::EndpointAskedToWait {
                 until: status.next_attempt_at,
             },
-            (PushState::Paused, _) => Cause::EndpointDown { last_failure },
+            (PushState::Paused, _) => Cause::EndpointDown {
+                last_failure: status.last_failure.clone(),
+            },
             (_, Some(FailurePattern::RetryAfter)) => Cause::EndpointAskedToWait {
                 until: self.failing.and_then(|it| it.retry_at),
             },
-            (PushState::Active, _) if status.failures == 0 && stall.is_behind => Cause::EndpointSlow,
-            _ => fails,
+            _ => return None,
+        })
+    }
+
+    /// The fault of the consumer or of one message, if the order of events shows one.
+    fn fault(&self, now: Millis) -> Option<Cause> {
+        if self.is_silent(now) {
+            return Some(match self.is_demo {
+                true => Cause::WaitsForDemo,
+                false => Cause::NotReading {
+                    since: self.recorded.received_at.max(self.recorded.released_at),
+                },
+            });
+        }
+        let failing = self.failing.cloned();
+        let nothing_succeeds = self.outcomes.nothing_succeeds(now);
+        let is_one_message = matches!(
+            self.pattern(),
+            Some(FailurePattern::AmongSuccesses | FailurePattern::Held)
+        );
+        match self.push {
+            _ if !nothing_succeeds && !is_one_message => None,
+            Some((_, status)) => Some(Cause::EndpointFails {
+                failing,
+                last_failure: status.last_failure.clone(),
+            }),
+            None if nothing_succeeds => Some(Cause::NothingSucceeds { failing }),
+            None => failing.map(|failing| Cause::MessageFails { failing }),
         }
     }
-}
-
-fn is_recent(at: Option<Millis>, now: Millis) -> bool {
-    at.is_some_and(|at| at.until(now) < RUNNING_WITHIN)
 }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use storybus_core::domain::flow::CallTimes;
 use storybus_core::domain::time::Millis;
 use storybus_core::ports::{Memo, StoreError};
 use storybus_protocol::health::Depth;
@@ -21,16 +22,19 @@ pub(super) const AT_ONCE: usize = 16;
 pub(super) struct Evidence {
     pub(super) received_at: Option<Millis>,
     pub(super) released_at: Option<Millis>,
-    pub(super) acknowledged_at: Option<Millis>,
-    /// When it began to acknowledge again after a possible outage.
-    pub(super) recovered_at: Option<Millis>,
+    /// The last ten that were recorded, the oldest first.
+    pub(super) acknowledgments: Vec<Millis>,
     pub(super) depth: Vec<Depth>,
 }
 
 impl Evidence {
+    pub(super) fn acknowledged_at(&self) -> Option<Millis> {
+        self.acknowledgments.last().copied()
+    }
+
     /// The last sign that the consumer's program runs.
     pub(super) fn called_at(&self) -> Option<Millis> {
-        self.received_at.max(self.released_at).max(self.acknowledged_at)
+        self.received_at.max(self.released_at).max(self.acknowledged_at())
     }
 }
 
@@ -40,25 +44,25 @@ impl Reader {
             Memo::last_receive(consumer),
             Memo::last_release(consumer),
             Memo::last_acknowledgment(consumer),
-            Memo::last_recovery(consumer),
         ];
         let depths = Self::queue_depths_memo(consumer);
         let mut keys = Memo::keys(&times);
         keys.push(depths.key().to_owned());
         let texts = self.ports().memos.get(&keys).await?;
         let text = |index: usize| texts.get(index)?.as_deref();
-        let [received_at, released_at, acknowledged_at, recovered_at] =
-            std::array::from_fn(|index| times[index].decode(text(index)));
+        let [mut receives, mut releases, acknowledgments] = std::array::from_fn(|index| {
+            let stored = times[index].decode(text(index));
+            stored.map(CallTimes::into_vec).unwrap_or_default()
+        });
         let depth = depths.decode(text(times.len())).into_iter().flatten();
         let depth = depth.map(|(seconds, messages)| Depth {
             at: Millis(seconds * 1000),
             messages,
         });
         Ok(Evidence {
-            received_at,
-            released_at,
-            acknowledged_at,
-            recovered_at,
+            received_at: receives.pop(),
+            released_at: releases.pop(),
+            acknowledgments,
             depth: depth.collect(),
         })
     }

@@ -4,17 +4,19 @@ use storybus_protocol::admin::{MissingReason, Queue, RefusedSnapshot};
 use storybus_protocol::finding::{
     Finding, FindingCause as Cause, NextStep as Step, QueueTrend, Severity, Subject,
 };
-use storybus_protocol::health::FailurePattern;
+use storybus_protocol::health::{FailingMessage, FailurePattern};
 use storybus_protocol::push::ConcurrencyLimit;
 use storybus_protocol::words::{count, span};
 
 /// The most characters of a story's id in a summary.
 const MAX_NAMED_ID: usize = 100;
 
-/// What the summary of a consumer's finding mentions besides its cause.
+/// The facts besides its cause that shape the summary and the steps of a consumer's finding.
 pub(super) struct ConsumerFacts<'a> {
     pub(super) queue: &'a Queue,
     pub(super) concurrency_limit: Option<ConcurrencyLimit>,
+    /// Whether each of the last minutes had successes, so that more concurrency would help.
+    pub(super) works_steadily: bool,
 }
 
 pub(super) fn finding(
@@ -30,7 +32,7 @@ pub(super) fn finding(
     Finding {
         subject,
         severity: severity(&cause),
-        next: next_steps(&cause),
+        next: next_steps(&cause, facts),
         cause,
         summary,
         trend,
@@ -41,10 +43,9 @@ fn severity(cause: &Cause) -> Severity {
     match cause {
         Cause::CatchingUp => Severity::Notice,
         Cause::Disabled | Cause::Paused { .. } => Severity::Intended,
-        Cause::Slow
+        Cause::Behind { failing: None, .. }
         | Cause::BusHeld
         | Cause::WaitsForDemo
-        | Cause::EndpointSlow
         | Cause::EndpointAskedToWait { .. }
         | Cause::HoldsArchive
         | Cause::Silent { .. } => Severity::Warning,
@@ -53,32 +54,60 @@ fn severity(cause: &Cause) -> Severity {
     }
 }
 
-fn next_steps(cause: &Cause) -> Vec<Step> {
+/// The steps for a backlog without a cause. None of them can do harm.
+fn steps_when_behind(failing: Option<&FailingMessage>, is_pushed: bool, works_steadily: bool) -> Vec<Step> {
+    let mut steps = Vec::from_iter(is_pushed.then_some(Step::ShowAttempts));
+    if let Some(&FailingMessage { message_id, .. }) = failing {
+        steps.extend([Step::ShowMessage { message_id }, Step::AwaitRetry]);
+    }
+    match (works_steadily, is_pushed) {
+        (true, true) => steps.push(Step::RaisePushConcurrency),
+        (true, false) => steps.push(Step::AddCapacity),
+        (false, false) if failing.is_none() => steps.extend([Step::CheckProgram, Step::CheckVisibility]),
+        (false, _) => {}
+    }
+    steps
+}
+
+fn next_steps(cause: &Cause, facts: Option<&ConsumerFacts<'_>>) -> Vec<Step> {
     match cause {
         Cause::Disabled => vec![Step::Enable],
         Cause::Paused { .. } => vec![Step::Resume],
         Cause::NoSecret => vec![Step::CreateSecret],
         Cause::NotReading { .. } => vec![Step::CheckProgram],
-        Cause::Slow => vec![Step::AddCapacity],
+        Cause::Behind { failing, pushed, .. } => steps_when_behind(
+            failing.as_ref(),
+            *pushed,
+            facts.is_some_and(|it| it.works_steadily),
+        ),
         Cause::CatchingUp | Cause::Unknown => Vec::new(),
         Cause::WaitsForDemo => vec![Step::RunDemo],
-        Cause::NotAcknowledging { .. } => vec![Step::CheckVisibility],
-        Cause::MessageFails { failing } => {
-            let show = Step::ShowMessage {
-                message_id: failing.message_id,
-            };
-            match failing.pattern {
-                // In an outage the oldest message is only one of many.
-                FailurePattern::NothingSucceeds => vec![failing.next_step(), show],
-                _ => vec![show, failing.next_step()],
+        // In an outage the oldest message is only one of many.
+        Cause::NothingSucceeds {
+            failing: Some(FailingMessage { message_id, .. }),
+        } => vec![
+            Step::ReadLog,
+            Step::ShowMessage {
+                message_id: *message_id,
+            },
+        ],
+        Cause::NothingSucceeds { failing: None } => {
+            match facts.is_some_and(|it| it.queue.dead_lettered > 0) {
+                true => vec![Step::ListDeadLetters, Step::ReadLog],
+                false => vec![Step::ReadLog],
             }
         }
-        Cause::RejectsAll | Cause::DeadLetters => vec![Step::ListDeadLetters],
+        Cause::MessageFails { failing } => {
+            let message_id = failing.message_id;
+            vec![Step::ShowMessage { message_id }, failing.next_step()]
+        }
+        Cause::DeadLetters => vec![Step::ListDeadLetters],
         Cause::EndpointGone => vec![Step::ResumePushes],
         Cause::PushesSwitchedOff => vec![Step::StartWithPushes],
         Cause::EndpointAskedToWait { .. } => vec![Step::ShowAttempts, Step::SendWaiting],
-        Cause::EndpointDown { .. } => vec![Step::ShowAttempts, Step::ReadLog],
-        Cause::EndpointFails { failing: None, .. } => vec![Step::ShowAttempts],
+        Cause::EndpointDown { .. } | Cause::EndpointFails { failing: None, .. } => {
+            vec![Step::ShowAttempts, Step::ReadLog]
+        }
         Cause::EndpointFails {
             failing: Some(failing),
             ..
@@ -88,7 +117,6 @@ fn next_steps(cause: &Cause) -> Vec<Step> {
             }
             other => vec![Step::ShowAttempts, other],
         },
-        Cause::EndpointSlow => vec![Step::ShowAttempts, Step::RaisePushConcurrency],
         Cause::TakedownMissing { stories, .. } => {
             match stories.iter().all(|it| it.reason == MissingReason::Waiting) {
                 true => vec![Step::AwaitTakedowns, Step::DismissTakedowns],
@@ -130,21 +158,21 @@ fn summary(cause: &Cause, facts: Option<&ConsumerFacts<'_>>) -> String {
         Cause::Paused { .. } => "paused".to_owned(),
         Cause::NoSecret => "no valid secret: it cannot log in".to_owned(),
         Cause::NotReading { .. } => backlog("not reading"),
-        Cause::Slow => backlog("slow, or has just stopped; more concurrency or more instances help"),
+        Cause::Behind { counts, failing, .. } => {
+            let counts = counts.map_or_else(|| "its pace is not known yet".to_owned(), |it| it.to_string());
+            backlog(&match failing {
+                Some(failing) => format!("{counts}; message {} has failed", failing.message_id),
+                None => counts,
+            })
+        }
         Cause::CatchingUp => "catching up".to_owned(),
         Cause::BusHeld => backlog("the bus is held after a restore, until an admin resumes it"),
         Cause::WaitsForDemo => backlog("not reading while the demo does not run"),
-        Cause::NotAcknowledging { .. } => backlog("receives and does not acknowledge"),
-        Cause::MessageFails { failing } => backlog(&format!(
-            "receives and does not acknowledge; {}",
-            match failing.pattern {
-                FailurePattern::AmongSuccesses => "one message keeps failing while others succeed",
-                FailurePattern::NothingSucceeds => "nothing succeeds, so read its log",
-                FailurePattern::Held => "its handler has had one message for long",
-                FailurePattern::AwaitsRetry | FailurePattern::RetryAfter => "others have succeeded lately",
-            }
-        )),
-        Cause::RejectsAll => backlog("nothing succeeds, and its messages become dead letters"),
+        Cause::NothingSucceeds { .. } => backlog("nothing succeeds, so read its log"),
+        Cause::MessageFails { failing } => backlog(match failing.pattern {
+            FailurePattern::Held => "its handler has had one message for long",
+            _ => "one message keeps failing while others succeed",
+        }),
         Cause::EndpointGone => "its endpoint answered 410 Gone".to_owned(),
         Cause::PushesSwitchedOff => backlog("the bus was started without pushes"),
         Cause::EndpointAskedToWait { until } => backlog(&format!(
@@ -154,14 +182,7 @@ fn summary(cause: &Cause, facts: Option<&ConsumerFacts<'_>>) -> String {
                 .unwrap_or_default()
         )),
         Cause::EndpointDown { .. } => backlog("its endpoint takes no message at all"),
-        Cause::EndpointFails {
-            failing,
-            last_failure,
-        } => backlog(Cause::why_pushes_fail(failing.as_ref(), last_failure.as_ref())),
-        Cause::EndpointSlow if limit.is_some() => backlog("its endpoint is slow"),
-        Cause::EndpointSlow => {
-            backlog("its endpoint is slow; more --push-concurrency helps, if the endpoint can take it")
-        }
+        Cause::EndpointFails { failing, .. } => backlog(Cause::why_pushes_fail(failing.as_ref())),
         Cause::DeadLetters => {
             queue.map_or("", Queue::dead_letter_bound).to_owned() + &letters(queue.map(|it| it.dead_lettered))
         }

@@ -6,6 +6,8 @@ mod evidence;
 mod failing;
 mod finding;
 mod open_refusals;
+mod outcomes;
+mod pace;
 mod published_snapshots;
 mod refusal_scan;
 mod refused_snapshots;
@@ -15,7 +17,6 @@ mod stall;
 mod survey;
 mod takedowns;
 mod traffic;
-mod trend;
 
 pub use evidence::DEPTH_HISTORY;
 pub(crate) use refused_snapshots::RefusedStoryScope;

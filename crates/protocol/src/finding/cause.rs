@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::trend::FlowCounts;
 use crate::admin::{MissingTakedown, RefusedSnapshot};
 use crate::failing::{FailingMessage, FailurePattern};
 use crate::problem::{Problem, RefusalStreak};
@@ -34,28 +35,38 @@ pub enum FindingCause {
         #[cfg_attr(feature = "schema", schemars(with = "Option<Millis>"))]
         since: Option<Millis>,
     },
-    /// Messages wait, and the consumer is slow or has just stopped.
-    Slow,
+    /// Messages wait for too long, and the evidence shows no cause.
+    Behind {
+        /// The queue's recent traffic, if it is known.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        counts: Option<FlowCounts>,
+        /// The oldest message that fails.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        failing: Option<FailingMessage>,
+        /// Whether the consumer has an endpoint.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        pushed: bool,
+        /// The last request that delivered nothing.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        last_failure: Option<LastAnswer>,
+    },
     /// The consumer's messages succeed, and its queue will soon be empty.
     CatchingUp,
     /// Messages wait, because the bus is held after a restore.
     BusHeld,
     /// The consumer belongs to a demo that has ended.
     WaitsForDemo,
-    /// The consumer receives messages and acknowledges none. The bus does not know which.
-    NotAcknowledging {
-        /// When it began, or when the consumer last did what it no longer does.
-        #[serde(default, with = "rfc3339::option", skip_serializing_if = "Option::is_none")]
-        #[cfg_attr(feature = "schema", schemars(with = "Option<Millis>"))]
-        since: Option<Millis>,
+    /// Three messages have failed since the consumer's last success, which is at least a minute old.
+    NothingSucceeds {
+        /// The oldest message that fails.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        failing: Option<FailingMessage>,
     },
-    /// The consumer's oldest message has failed or is held. Its pattern says whether the others succeed.
+    /// The consumer's oldest message fails while others succeed, or is held. Its pattern says which.
     MessageFails {
         /// The oldest message that fails.
         failing: FailingMessage,
     },
-    /// The consumer acknowledges nothing, and its queue drains into its dead letters.
-    RejectsAll,
     /// The endpoint answered 410, so nothing is sent to it.
     EndpointGone,
     /// The bus was started without pushes.
@@ -73,7 +84,7 @@ pub enum FindingCause {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         last_failure: Option<LastAnswer>,
     },
-    /// Pushes fail, or make no progress.
+    /// One push fails while others succeed, or nothing succeeds.
     EndpointFails {
         /// The oldest message that fails.
         #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -82,8 +93,6 @@ pub enum FindingCause {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         last_failure: Option<LastAnswer>,
     },
-    /// The endpoint takes messages, and fewer than arrive.
-    EndpointSlow,
     /// The consumer may still show stories that were killed or spiked.
     TakedownMissing {
         /// How many.
@@ -151,12 +160,11 @@ impl FindingCause {
             | Self::PushesSwitchedOff
             | Self::EndpointDown { .. }
             | Self::EndpointFails { .. } => "Stalled",
-            Self::Slow | Self::EndpointSlow => "Behind",
+            Self::Behind { .. } => "Behind",
             Self::CatchingUp => "Catching up",
             Self::BusHeld => "Waits for the bus",
             Self::WaitsForDemo => "Waits for the demo",
-            Self::NotAcknowledging { .. } | Self::MessageFails { .. } => "Blocked",
-            Self::RejectsAll => "Rejecting",
+            Self::NothingSucceeds { .. } | Self::MessageFails { .. } => "Blocked",
             Self::EndpointGone => "Endpoint gone",
             Self::EndpointAskedToWait { .. } => "Asked to wait",
             Self::TakedownMissing { .. } => "Takedown missing",
@@ -176,15 +184,10 @@ impl FindingCause {
 
     /// Why the messages wait, with the evidence of an [`EndpointFails`](Self::EndpointFails).
     #[must_use]
-    pub fn why_pushes_fail(
-        failing: Option<&FailingMessage>,
-        last_failure: Option<&LastAnswer>,
-    ) -> &'static str {
-        match (failing.map(|message| message.pattern), last_failure) {
-            (Some(FailurePattern::NothingSucceeds), _) => "its endpoint has failed every recent request",
-            (Some(_), _) => "its endpoint fails for some messages",
-            (None, Some(_)) => "its endpoint fails for some messages, or is slow",
-            (None, None) => "its endpoint is slow",
+    pub fn why_pushes_fail(failing: Option<&FailingMessage>) -> &'static str {
+        match failing.map(|message| message.pattern) {
+            Some(FailurePattern::AmongSuccesses) => "its endpoint fails for some messages",
+            _ => "its endpoint has failed every recent request",
         }
     }
 
@@ -195,16 +198,18 @@ impl FindingCause {
             Self::Disabled => Problem::Disabled,
             Self::Paused { .. } => Problem::Paused,
             Self::NoSecret => Problem::NoSecret,
-            Self::NotReading { .. } | Self::Slow | Self::BusHeld | Self::WaitsForDemo => Problem::NotReading,
-            Self::NotAcknowledging { .. } | Self::MessageFails { .. } | Self::RejectsAll => {
-                Problem::NotAcknowledging
-            }
             Self::EndpointGone => Problem::PushGone,
             Self::PushesSwitchedOff
             | Self::EndpointAskedToWait { .. }
             | Self::EndpointDown { .. }
             | Self::EndpointFails { .. }
-            | Self::EndpointSlow => Problem::PushStalled,
+            | Self::Behind { pushed: true, .. } => Problem::PushStalled,
+            Self::NothingSucceeds { .. }
+            | Self::MessageFails { .. }
+            | Self::Behind { failing: Some(_), .. } => Problem::NotAcknowledging,
+            Self::NotReading { .. } | Self::Behind { .. } | Self::BusHeld | Self::WaitsForDemo => {
+                Problem::NotReading
+            }
             Self::DeadLetters => Problem::DeadLetters,
             _ => return None,
         })

@@ -12,7 +12,7 @@ use crate::newer::{StandIn, or_stand_in};
 
 pub use crate::next_step::NextStep;
 pub use cause::FindingCause;
-pub use trend::QueueTrend;
+pub use trend::{FlowCounts, QueueTrend};
 
 /// One thing that an operator should know.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

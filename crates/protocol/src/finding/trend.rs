@@ -1,4 +1,4 @@
-//! Whether a consumer's backlog shrinks.
+//! Whether a consumer's backlog shrinks, and the counts behind that.
 
 use std::fmt;
 
@@ -15,11 +15,11 @@ pub enum QueueTrend {
     Shrinks {
         /// Messages in a minute, rounded to two digits.
         per_minute: u64,
-        /// The rounded time until the queue is empty, once two samples have fallen.
+        /// The rounded time until the queue is empty.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         empty_in_seconds: Option<u64>,
     },
-    /// The depth is that of the last sample.
+    /// As many messages leave as arrive.
     Steady,
     /// More messages arrive than leave.
     Grows,
@@ -45,6 +45,42 @@ impl fmt::Display for QueueTrend {
             Some(minutes @ ..120) => write!(f, ", and is empty in about {minutes} minutes"),
             Some(minutes @ ..2880) => write!(f, ", and is empty in about {} hours", minutes / 60),
             Some(minutes) => write!(f, ", and is empty in about {} days", minutes / 1440),
+        }
+    }
+}
+
+/// How many messages have entered a queue lately, and how many have succeeded.
+///
+/// As text it is a clause.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct FlowCounts {
+    /// The length of the period.
+    pub minutes: u64,
+    /// The messages that were published, replayed or redriven into the queue.
+    pub arrived: u64,
+    /// The messages that were acknowledged or pushed.
+    pub succeeded: u64,
+    /// Whether these are the metrics of SQS, which are some minutes late and count a rejection as a success.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub from_sqs: bool,
+}
+
+impl fmt::Display for FlowCounts {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self {
+            arrived, succeeded, ..
+        } = *self;
+        match self.minutes {
+            1 => f.write_str("in the last minute")?,
+            minutes => write!(f, "in the last {minutes} minutes")?,
+        }
+        match self.from_sqs {
+            true => write!(
+                f,
+                " that SQS has reported, {arrived} arrived and {succeeded} left the queue"
+            ),
+            false => write!(f, ", {arrived} arrived and {succeeded} succeeded"),
         }
     }
 }

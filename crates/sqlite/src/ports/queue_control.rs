@@ -7,6 +7,7 @@ use async_trait::async_trait;
 use storybus_core::domain::archived::Position;
 use storybus_core::domain::blank_takedown::is_blank_takedown;
 use storybus_core::domain::delivery::QueueKey;
+use storybus_core::domain::flow::{QueueEvents, QueueFlow};
 use storybus_core::domain::job::Turn;
 use storybus_core::domain::kill_notice::is_kill_notice;
 use storybus_core::domain::time::Millis;
@@ -170,6 +171,17 @@ impl QueueControl for SqliteQueueControl {
             })
         });
         found.await
+    }
+
+    async fn events(&self, key: &QueueKey) -> Result<QueueEvents, StoreError> {
+        let queue = self.inner.registry.queue(key);
+        let events = queue.map(|queue| queue.flow().events(self.inner.opened_at));
+        Ok(events.unwrap_or_default())
+    }
+
+    async fn flow(&self, key: &QueueKey, now: Millis) -> Option<QueueFlow> {
+        let queue = self.inner.registry.queue(key)?;
+        Some(queue.flow().flow(self.inner.opened_at, now))
     }
 
     fn holds_archive(&self, key: &QueueKey) -> bool {

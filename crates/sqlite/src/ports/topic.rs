@@ -187,6 +187,7 @@ pub(crate) fn log_message(
         }
         state.stir(*queue);
     }
+    state.registry().note_arrival(&queues, state.now());
     let head = Head {
         position: rows::position(seq),
         message_id,

@@ -142,6 +142,7 @@ pub(super) fn open(
     })?;
     let inner = Arc::new(Inner {
         registry,
+        opened_at: clock.now(),
         clock,
         notes,
         status,

@@ -17,6 +17,7 @@ mod disk_errors;
 mod durability;
 mod engine;
 mod explore;
+mod flow;
 mod full_disk;
 mod health;
 mod kill;

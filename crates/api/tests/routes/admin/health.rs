@@ -103,6 +103,7 @@ fn both_kinds_of_queue_get_the_same_diagnosis() {
 
         let handle = world.receive(&room, "?visibility=600")[0]["receipt_handle"].clone();
         pass(&world, 2);
+        world.receive(&room, "");
         has(&["not_acknowledging"]);
         world.send(
             ask("POST", room.pull("ack"))
@@ -155,7 +156,8 @@ fn an_extension_shows_that_the_program_runs_and_removes_no_hint() {
             world.note(&room, number);
         }
         let handle = world.receive(&room, "?max=1")[0]["receipt_handle"].clone();
-        for _ in 0..4 {
+        // Without the metric, AWS has only the samples.
+        for _ in 0..if is_on_aws { 10 } else { 4 } {
             pass(&world, 1);
             let body = json!({"receipt_handles": [handle], "delay_seconds": 900});
             world.send(ask("POST", room.pull("nack")).of(&room.consumer).json(&body));

@@ -7,8 +7,10 @@
 //! 2. A poison message is named, and the advice frees its story.
 //! 3. A consumer that works is not called blocked or stalled, and one whose handler hangs is not stalled.
 //! 4. During an outage the views say that nothing succeeds, and during a catch-up that the queue shrinks.
-//! 5. Only a consumer that succeeds is said to catch up, and only one that rejects is said to reject.
-//! 6. An endpoint that has asked the bus to wait is not called slow, and the advice ends the wait.
+//! 5. Only a consumer that succeeds, and whose queue shrinks, is said to catch up. A catch-up does not flicker.
+//! 6. Only a consumer that succeeds is told to work faster, and one that is overloaded is.
+//! 7. The advice ends the wait that an endpoint has asked for.
+//! 8. No lasting fault goes unreported.
 
 mod browser;
 mod program;
@@ -25,7 +27,7 @@ use storybus_testkit::simulation::by_length;
 
 use self::browser::Browser;
 use self::program::{Program, STEP};
-use self::scenario::{BEGIN, END, MARKED, SITUATIONS, Scenario, Situation};
+use self::scenario::{AfterFailure, BEGIN, END, MARKED, PURGE, SITUATIONS, Scenario, Situation};
 use crate::push::{Host, Pushed, URL, message_id, retry_after, status};
 
 /// The operator looks so often. It is no multiple of the consumer's delays.
@@ -120,8 +122,16 @@ fn simulate(scenario: &Scenario) -> (Vec<Look>, BTreeSet<u64>) {
         if second == BEGIN {
             published.extend([MARKED, MARKED - 1]);
             published.extend(numbers.by_ref().take(scenario.burst() as usize));
-        } else if second < END && second.is_multiple_of(scenario.pace) {
-            published.extend(numbers.next());
+        } else {
+            published.extend(numbers.by_ref().take(scenario.arrivals(second) as usize));
+        }
+        if scenario.restart == Some(second) {
+            bus.world.memory.forget_traffic();
+        }
+        if scenario.situation == Situation::Overloaded && second == PURGE {
+            bus.admin("POST", "/purge", Some(json!({}))).is_ok();
+            program.forget_messages();
+            missing.clear();
         }
         if !published.is_empty() {
             missing.extend(published.iter().filter(|number| scenario.is_good(**number)));
@@ -180,8 +190,8 @@ fn simulate(scenario: &Scenario) -> (Vec<Look>, BTreeSet<u64>) {
 /// The rules that a run breaks.
 fn judge(scenario: &Scenario, looks: &[Look], missing: &BTreeSet<u64>) -> Vec<String> {
     use Situation::{
-        Batches, CatchUp, CrashLoop, CrashingMessage, Hang, Healthy, Maintenance, Outage, OutageInCatchUp,
-        Poison, Quiet, Rejecting, SlowSteps, Stopped,
+        Batches, BurstyCatchUp, CatchUp, CrashLoop, CrashingMessage, Hang, Healthy, Maintenance, Outage,
+        OutageInCatchUp, Overloaded, Poison, PoisonBeforeQuiet, Quiet, Rejecting, SlowSteps, Stopped,
     };
     let mut broken = Vec::new();
     let mut never = |rule: &str, is_wrong: &dyn Fn(&Look) -> bool| {
@@ -189,37 +199,32 @@ fn judge(scenario: &Scenario, looks: &[Look], missing: &BTreeSet<u64>) -> Vec<St
         broken.extend(first.map(|look| format!("{rule}, at {} s: {}", look.second, look.findings)));
     };
     let says = |look: &Look, words: &str| look.findings.contains(words);
-    // When an outage begins during a catch-up, the last success is recent and later than the oldest
-    // message. For two minutes, only the advice's condition protects that message.
-    let is_unknowable = |look: &Look| {
-        let began = scenario.outage.start;
-        scenario.situation == OutageInCatchUp
-            && !scenario.is_pushed
-            && (began..began + 120).contains(&look.second)
-    };
     never("a good message is blamed", &|look| {
-        look.is_blamed && look.named.is_some_and(|number| scenario.is_good(number)) && !is_unknowable(look)
+        look.is_blamed && look.named.is_some_and(|number| scenario.is_good(number))
     });
     // The bus counts a success as recent for two minutes.
     let is_down = |look: &Look| (scenario.outage.start + 120..scenario.outage.end).contains(&look.second);
     never("a consumer in an outage catches up", &|look| {
         says(look, "Catching up:") && is_down(look)
     });
-    never("a consumer that rejects nothing is said to", &|look| {
-        says(look, "Rejecting:") && scenario.situation != Rejecting
+    never("a consumer in an outage is told to work faster", &|look| {
+        says(look, "concurrency") && is_down(look)
     });
-    // SQS shows no message that is received for the first time, so a long step can look like a failure.
-    let is_seen = scenario.is_pushed || !scenario.is_on_aws;
+    // The manual promises a hint within three minutes, and on AWS within ten.
+    let reported_from = scenario.outage.start + if scenario.is_on_aws { 600 } else { 180 };
+    never("a lasting outage is not reported", &|look| {
+        says(look, "Fine:")
+            && (reported_from..scenario.outage.end).contains(&look.second)
+            && scenario.visibility <= 60
+    });
+    let has_lost_counts =
+        |look: &Look| (scenario.restart).is_some_and(|at| (at..at + 180).contains(&look.second));
+    let first_catch_up = looks.iter().find(|look| says(look, "Catching up:"));
     match scenario.situation {
         Healthy | Quiet => never("a healthy consumer has a finding", &|look| !says(look, "Fine:")),
-        CatchUp | Batches | SlowSteps => {
+        CatchUp | BurstyCatchUp | Batches | SlowSteps | Overloaded => {
             never("a consumer that works is stalled", &|look| says(look, "Stalled:"));
-            never("a consumer that works is blocked", &|look| {
-                says(look, "Blocked:") && (is_seen || scenario.situation != SlowSteps)
-            });
-            never("it does not say what helps", &|look| {
-                says(look, "Behind:") && !says(look, "concurrency")
-            });
+            never("a consumer that works is blocked", &|look| says(look, "Blocked:"));
         }
         Hang if !scenario.is_pushed => {
             never("a program that runs is stalled", &|look| says(look, "Stalled:"))
@@ -227,14 +232,21 @@ fn judge(scenario: &Scenario, looks: &[Look], missing: &BTreeSet<u64>) -> Vec<St
         Outage | CrashLoop | Stopped => never("an endpoint that is down fails for some messages", &|look| {
             says(look, "some messages") && scenario.outage.contains(&look.second)
         }),
-        Rejecting => never(
-            "a consumer that rejects everything is told to work faster",
-            &|look| (says(look, "concurrency") || says(look, "is empty in")) && is_down(look),
-        ),
-        Maintenance if scenario.is_pushed => never("an endpoint that has asked to wait is slow", &|look| {
-            says(look, "is slow") && scenario.outage.contains(&look.second)
+        Poison | PoisonBeforeQuiet => never("one bad message is an outage", &|look| {
+            says(look, "othing succeeds")
         }),
-        Hang | Poison | CrashingMessage | OutageInCatchUp | Maintenance => {}
+        Hang | CrashingMessage | OutageInCatchUp | Maintenance | Rejecting => {}
+    }
+    match scenario.situation {
+        CatchUp | BurstyCatchUp | Batches => never("a catch-up flickers", &|look| {
+            says(look, "Behind:")
+                && first_catch_up.is_some_and(|it| it.second < look.second)
+                && !has_lost_counts(look)
+        }),
+        Overloaded => never("a queue that grows catches up", &|look| {
+            says(look, "Catching up:") && look.second < END
+        }),
+        _ => {}
     }
     let mut once = |rule: &str, is_right: &dyn Fn(&Look) -> bool| {
         if !looks.iter().any(is_right) {
@@ -242,6 +254,8 @@ fn judge(scenario: &Scenario, looks: &[Look], missing: &BTreeSet<u64>) -> Vec<St
         }
     };
     let outage = scenario.outage.end - scenario.outage.start;
+    // SQS shows no message that is received for the first time.
+    let is_seen = scenario.is_pushed || !scenario.is_on_aws;
     // On AWS a message is known from its third receive on.
     let is_known = is_seen || scenario.visibility * 3 < outage;
     match scenario.situation {
@@ -254,12 +268,29 @@ fn judge(scenario: &Scenario, looks: &[Look], missing: &BTreeSet<u64>) -> Vec<St
         Hang if is_seen => once("the message that hangs is named", &|look| {
             look.named == Some(MARKED)
         }),
-        CatchUp | Batches if !scenario.is_on_aws => once("it catches up, and its queue shrinks", &|look| {
-            says(look, "Catching up:") && says(look, "shrinks by about")
-        }),
-        Rejecting if !scenario.is_pushed => once("it rejects", &|look| says(look, "Rejecting:")),
+        CatchUp | BurstyCatchUp | Batches if !scenario.is_on_aws => {
+            once("it catches up, and its queue shrinks", &|look| {
+                says(look, "Catching up:") && says(look, "shrinks by about")
+            })
+        }
+        // On AWS a busy function returns messages, and the simulated metric has no age after three receives.
+        Overloaded if !(scenario.is_pushed && scenario.is_on_aws) => {
+            once("it is behind, and more concurrency helps", &|look| {
+                says(look, "Behind:") && says(look, "arrived and") && says(look, "concurrency")
+            })
+        }
+        PoisonBeforeQuiet => once("the poison message is named", &|look| look.named == Some(MARKED)),
+        Rejecting if !scenario.is_pushed => once("it rejects", &|look| says(look, "nothing succeeds")),
         Maintenance if scenario.is_pushed => {
             once("it waits", &|look| says(look, "asked the bus to wait until"))
+        }
+        // One worker that retries at once never gets beyond two messages, and those two may be bad.
+        Outage
+            if !scenario.is_pushed
+                && scenario.concurrency == 1
+                && scenario.after_failure == AfterFailure::RetriesSoon =>
+        {
+            once("a message that fails is named", &|look| look.named.is_some());
         }
         Outage | CrashLoop if is_known && outage > scenario.visibility.max(120) * 3 / 2 => {
             once("nothing succeeds", &|look| {

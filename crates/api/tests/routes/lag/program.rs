@@ -53,8 +53,12 @@ impl<'a> Program<'a> {
         let mut held = self.workers.iter().flat_map(|worker| &worker.messages);
         if *situation == Situation::CrashingMessage && held.any(|it| it["envelope"]["payload"]["n"] == MARKED)
         {
-            self.workers.fill_with(Worker::default);
+            self.forget_messages();
         }
+    }
+
+    pub(super) fn forget_messages(&mut self) {
+        self.workers.fill_with(Worker::default);
     }
 
     fn receive(&self, second: u64) -> Worker {

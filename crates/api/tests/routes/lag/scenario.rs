@@ -8,6 +8,8 @@ use storybus_testkit::SeededRandom;
 pub(super) const BEGIN: u64 = 120;
 /// By this second the consumer's vendor has repaired all but a poison message.
 pub(super) const END: u64 = 1020;
+/// The queue of an overloaded consumer is purged at this second.
+pub(super) const PURGE: u64 = 720;
 /// The message that is published at [`BEGIN`]. It is the poison message, or the one whose handler hangs.
 pub(super) const MARKED: u64 = 99;
 
@@ -41,9 +43,15 @@ pub(super) enum Situation {
     /// During maintenance an endpoint answers 503 with a long `Retry-After`, and is back early. A program that
     /// pulls has an outage.
     Maintenance,
+    /// A catch-up while the new messages come in bursts, at two thirds of the consumer's pace.
+    BurstyCatchUp,
+    /// The same bursts bring more than the consumer can take, until an operator purges the queue once.
+    Overloaded,
+    /// A few messages succeed shortly after the poison message, and then nothing arrives.
+    PoisonBeforeQuiet,
 }
 
-pub(super) const SITUATIONS: [Situation; 14] = [
+pub(super) const SITUATIONS: [Situation; 17] = [
     Situation::Healthy,
     Situation::CatchUp,
     Situation::SlowSteps,
@@ -58,6 +66,9 @@ pub(super) const SITUATIONS: [Situation; 14] = [
     Situation::CrashingMessage,
     Situation::Rejecting,
     Situation::Maintenance,
+    Situation::BurstyCatchUp,
+    Situation::Overloaded,
+    Situation::PoisonBeforeQuiet,
 ];
 
 /// What a program that pulls does when its handler fails.
@@ -84,6 +95,8 @@ pub(super) struct Scenario {
     pub(super) pace: u64,
     /// When every message fails.
     pub(super) outage: Range<u64>,
+    /// When a bus on one machine restarts, and loses its counts.
+    pub(super) restart: Option<u64>,
 }
 
 impl Scenario {
@@ -95,6 +108,7 @@ impl Scenario {
             AfterFailure::RetriesSoon,
             AfterFailure::Forgets,
         ];
+        let has_bursts = matches!(situation, Situation::BurstyCatchUp | Situation::Overloaded);
         let lasts = one_of(&[150, 300, 480]);
         Self {
             seed,
@@ -102,7 +116,8 @@ impl Scenario {
             is_pushed,
             is_on_aws,
             visibility: one_of(&[30, 60, 60, 300]),
-            concurrency: one_of(&[1, 3]),
+            // The engine in memory is slow with the queue that would overload three workers.
+            concurrency: one_of(if has_bursts { &[1] } else { &[1, 3] }),
             after_failure: after_failure[one_of(&[0, 0, 1, 2]) as usize],
             pace: if situation == Situation::Quiet {
                 420
@@ -116,22 +131,40 @@ impl Scenario {
                 Situation::Stopped => BEGIN..END,
                 _ => 0..0,
             },
+            restart: Some(one_of(&[0, 0, 0, 215, 330, 585])).filter(|second| *second > 0 && !is_on_aws),
         }
     }
 
     /// How many further messages are published at [`BEGIN`].
     pub(super) fn burst(&self) -> u64 {
         match self.situation {
-            Situation::CatchUp | Situation::Batches | Situation::OutageInCatchUp | Situation::Rejecting => {
-                120 * self.concurrency
-            }
+            Situation::CatchUp
+            | Situation::BurstyCatchUp
+            | Situation::Batches
+            | Situation::OutageInCatchUp
+            | Situation::Rejecting => 120 * self.concurrency,
             Situation::SlowSteps if self.is_pushed => 20 * self.concurrency,
             _ => 0,
         }
     }
 
+    /// How many messages are published at another second. A worker handles one in five seconds.
+    pub(super) fn arrivals(&self, second: u64) -> u64 {
+        let burst = |size| size * u64::from(second.is_multiple_of(45));
+        match self.situation {
+            _ if second >= END => 0,
+            Situation::BurstyCatchUp => burst(6),
+            Situation::Overloaded => burst(22),
+            Situation::PoisonBeforeQuiet if second > BEGIN + 90 => 0,
+            _ => second.is_multiple_of(self.pace).into(),
+        }
+    }
+
     fn has_poison(&self) -> bool {
-        matches!(self.situation, Situation::Poison | Situation::CrashingMessage)
+        matches!(
+            self.situation,
+            Situation::Poison | Situation::CrashingMessage | Situation::PoisonBeforeQuiet
+        )
     }
 
     pub(super) fn fails(&self, number: u64, second: u64) -> bool {

@@ -7,6 +7,7 @@ use async_trait::async_trait;
 use storybus_core::domain::activity::RefusedPublish;
 use storybus_core::domain::archived::{Archived, Head, Part, Position, Selection, TimeRange};
 use storybus_core::domain::delivery::{Delivery, QueueCounts, QueueKey, Settled};
+use storybus_core::domain::flow::{FlowSlot, QueueEvents, QueueFlow};
 use storybus_core::domain::job::Turn;
 use storybus_core::domain::time::Millis;
 use storybus_core::domain::trace::{QueueTrace, QueuedMessage};
@@ -114,6 +115,36 @@ impl QueueControl for Blind {
         let is_old = since.is_some_and(|at| at.until(self.clock.now()).as_secs() >= 120);
         let oldest = self.real.queue_control.oldest(queue).await?;
         Ok(oldest.filter(|it| is_old && it.receive_count > 2))
+    }
+    async fn events(&self, queue: &QueueKey) -> Result<QueueEvents, StoreError> {
+        let mut redelivered = self.real.queue_control.events(queue).await?.redelivered;
+        redelivered.retain(|(_, times)| times.previous.is_some());
+        redelivered.truncate(20);
+        Ok(QueueEvents {
+            redelivered,
+            ..QueueEvents::default()
+        })
+    }
+    /// Whole minutes that are late, in which a dead letter counts as a deletion.
+    async fn flow(&self, queue: &QueueKey, now: Millis) -> Option<QueueFlow> {
+        let end = Millis(now.minus(METRIC_DELAY).0 / 60_000 * 60_000 - 1);
+        let exact = self.real.queue_control.flow(queue, end).await?;
+        let dead_at = self.real.dead_letters.last_times(queue, 1000).await.ok()?;
+        let minutes = exact.slots.rchunks_exact(6).zip(0..).map(|(slots, ago)| {
+            let is_then = |at: &&Millis| **at <= end && at.until(end).as_secs() / 60 == ago;
+            let dead = dead_at.iter().filter(is_then).count() as u64;
+            FlowSlot {
+                arrived: slots.iter().map(|it| it.arrived).sum(),
+                succeeded: dead + slots.iter().map(|it| it.succeeded).sum::<u64>(),
+            }
+        });
+        let mut slots = Vec::from_iter(minutes);
+        slots.reverse();
+        Some(QueueFlow {
+            slot_length: Duration::from_secs(60),
+            slots,
+            is_from_sqs: true,
+        })
     }
     async fn redeliver(
         &self,

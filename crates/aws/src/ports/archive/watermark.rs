@@ -35,7 +35,7 @@ use tokio::sync::Mutex;
 use crate::clients::Aws;
 use crate::dynamodb::item::{Attributes as _, n, unreadable};
 use crate::dynamodb::keys;
-use crate::queue_age::QueueAge;
+use crate::queue_metrics::QueueAge;
 use crate::settling::SKEW;
 
 /// The longest time for which the result of a check is reused. A job may ask several times a

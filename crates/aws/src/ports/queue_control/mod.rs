@@ -14,6 +14,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use storybus_core::domain::archived::Position;
 use storybus_core::domain::delivery::QueueKey;
+use storybus_core::domain::flow::{FLOW_HISTORY, QueueEvents, QueueFlow};
 use storybus_core::domain::job::Turn;
 use storybus_core::domain::time::Millis;
 use storybus_core::domain::trace::{QueueTrace, QueuedMessage, Trace, TraceState};
@@ -38,8 +39,23 @@ pub(crate) const PURGE_LASTS: Duration = Duration::from_secs(70);
 /// How far back to look for the CloudWatch metric of the oldest message's age. CloudWatch is some
 /// minutes late, but a still older value says nothing about the queue now.
 const AGE_LOOKBACK: Duration = Duration::from_secs(5 * 60);
-/// How long a request, such as for a page of the console, waits for that metric.
-const AGE_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a request, such as for a page of the console, waits for a metric.
+const METRIC_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Waits a moment for CloudWatch. A failure is only logged, because a finding can do without a metric.
+async fn read_metric<T>(
+    queue: &QueueKey,
+    subject: &str,
+    read: impl Future<Output = Result<T, StoreError>>,
+) -> Option<T> {
+    let error = match tokio::time::timeout(METRIC_TIMEOUT, read).await {
+        Ok(Ok(value)) => return Some(value),
+        Ok(Err(error)) => error.to_string(),
+        Err(_) => "CloudWatch did not answer in time".to_owned(),
+    };
+    tracing::warn!(consumer = %queue.consumer, error, "cannot read {subject}");
+    None
+}
 
 /// [`QueueControl`] on SQS.
 #[derive(Clone)]
@@ -112,13 +128,22 @@ impl QueueControl for SqsQueueControl {
         let name = self.aws.config().queue_name(&queue.consumer);
         let end = now.plus(Duration::from_secs(60));
         let read = self.aws.queue_ages(&name, now.minus(AGE_LOOKBACK), end);
-        let error = match tokio::time::timeout(AGE_TIMEOUT, read).await {
-            Ok(Ok(ages)) => return ages.into_iter().max_by_key(|it| it.minute).map(|it| it.age),
-            Ok(Err(error)) => error.to_string(),
-            Err(_) => "CloudWatch did not answer in time".to_owned(),
-        };
-        tracing::warn!(consumer = %queue.consumer, error, "cannot read the age of a queue's oldest message");
-        None
+        let ages = read_metric(queue, "the age of a queue's oldest message", read).await?;
+        ages.into_iter().max_by_key(|it| it.minute).map(|it| it.age)
+    }
+
+    async fn events(&self, queue: &QueueKey) -> Result<QueueEvents, StoreError> {
+        Ok(QueueEvents {
+            redelivered: self.aws.redelivered(&self.clock, queue).await?,
+            ..QueueEvents::default()
+        })
+    }
+
+    async fn flow(&self, queue: &QueueKey, now: Millis) -> Option<QueueFlow> {
+        let name = self.aws.config().queue_name(&queue.consumer);
+        let since = now.minus(FLOW_HISTORY + AGE_LOOKBACK);
+        let read = self.aws.queue_flow(&name, since, now);
+        read_metric(queue, "the traffic of a queue", read).await?
     }
 
     /// A purge takes up to 60 s, and SQS refuses another one meanwhile, which gives

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use storybus_core::domain::flow::RedeliveryTimes;
 use storybus_core::domain::time::Millis;
 use storybus_core::ports::queues::{MAX_VISIBILITY, RETENTION};
 use storybus_core::ports::{Memo, PlainText};
@@ -31,6 +32,9 @@ pub(crate) struct RepeatedMessage {
 pub(super) struct FailingMessage {
     pub(super) message: RepeatedMessage,
     pub(super) expires_at: Millis,
+    /// Absent in the memos of releases before 0.16.0.
+    #[serde(default)]
+    pub(super) redeliveries: Option<RedeliveryTimes>,
 }
 
 /// The time at which an operator ordered that a message become a dead letter. The memo lasts as

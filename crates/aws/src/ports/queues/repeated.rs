@@ -14,6 +14,7 @@ use storybus_core::domain::trace::keeps_failing;
 use futures::future::join_all;
 use serde::Serialize;
 use storybus_core::domain::delivery::{Delivery, QueueKey};
+use storybus_core::domain::flow::RedeliveryTimes;
 use storybus_core::domain::time::Millis;
 use storybus_core::ports::memos::bookkeeping;
 use storybus_core::ports::{Clock, Memo, Memos, StoreError};
@@ -67,30 +68,56 @@ async fn read_failing(
     Ok(list)
 }
 
-/// Adds messages to the queue's list of failing messages. Two concurrent calls may overwrite each
-/// other, but a lost entry is added again at its message's next receive.
-async fn add_failing(
+/// Returns the queue's list of failing messages with these added, each with the memo of its group. Two
+/// concurrent calls may overwrite each other, but a lost entry is added again at its message's next receive.
+async fn extended_list(
     memos: &dyn Memos,
     queue: &QueueKey,
-    mut list: Vec<FailingMessage>,
-    now: Millis,
-) -> Result<(), StoreError> {
-    if list.is_empty() {
-        return Ok(());
+    failing: Vec<(Memo<RepeatedMessage>, RepeatedMessage)>,
+    (now, expires_at): (Millis, Millis),
+) -> Result<Vec<FailingMessage>, StoreError> {
+    if failing.is_empty() {
+        return Ok(Vec::new());
     }
-    for earlier in read_failing(memos, queue, now).await? {
-        let id = &earlier.message.sqs_message_id;
-        if list.iter().all(|entry| entry.message.sqs_message_id != *id) {
-            list.push(earlier);
-        }
+    // The memo of a group has the time of a second receive, which the list lacks. One call reads both.
+    let list_memo = memo_kinds::failing_messages(&queue.consumer);
+    let mut keys = Vec::from_iter(failing.iter().map(|(memo, _)| memo.key().to_owned()));
+    keys.push(list_memo.key().to_owned());
+    let mut texts = memos.get(&keys).await?;
+    let stored = list_memo.decode(texts.pop().flatten().as_deref());
+    let mut earlier = stored.unwrap_or_default();
+    earlier.retain(|entry| entry.expires_at > now);
+    let mut list = Vec::new();
+    for ((memo, message), text) in failing.into_iter().zip(texts) {
+        let is_same = |other: &RepeatedMessage| other.sqs_message_id == message.sqs_message_id;
+        let listed = earlier.extract_if(.., |entry| is_same(&entry.message)).last();
+        let noted = memo.decode(text.as_deref()).filter(is_same);
+        let times = (listed.and_then(|entry| entry.redeliveries))
+            .or_else(|| Some(RedeliveryTimes::after(None, noted?.received_at?)));
+        list.push(FailingMessage {
+            message,
+            expires_at,
+            redeliveries: Some(RedeliveryTimes::after(times, now)),
+        });
     }
+    list.append(&mut earlier);
     // Put old messages first, so that truncation drops young ones. The sort is stable, so within
     // each class the most recently received stay in front.
     list.sort_by_key(|entry| Reverse(entry.message.is_old(now)));
     list.truncate(MOST_FAILING);
-    let expires_at = list.iter().map(|entry| entry.expires_at).max();
+    Ok(list)
+}
+
+async fn write_list(
+    memos: &dyn Memos,
+    queue: &QueueKey,
+    list: Vec<FailingMessage>,
+) -> Result<(), StoreError> {
+    let Some(expires_at) = list.iter().map(|entry| entry.expires_at).max() else {
+        return Ok(());
+    };
     let memo = memo_kinds::failing_messages(&queue.consumer);
-    write_note(memos, &memo, &list, expires_at.unwrap_or(now)).await
+    write_note(memos, &memo, &list, expires_at).await
 }
 
 impl SqsQueues {
@@ -130,7 +157,7 @@ impl SqsQueues {
                 ));
             }
             if is_first && keeps_failing(handle.receive_count) {
-                failing.push(FailingMessage { message, expires_at });
+                failing.push((memo_kinds::repeated_in_group(&queue.consumer, group), message));
             }
         }
         if notes.is_empty() {
@@ -138,10 +165,12 @@ impl SqsQueues {
         }
         let memos = self.aws.memos(self.clock.clone());
         let writes = async {
+            let list = extended_list(&memos, queue, failing, (now, expires_at)).await;
             let notes = notes
                 .iter()
                 .map(|(memo, message)| write_note(&memos, memo, message, expires_at));
-            let (noted, listed) = futures::join!(join_all(notes), add_failing(&memos, queue, failing, now));
+            let (noted, listed) =
+                futures::join!(join_all(notes), async { write_list(&memos, queue, list?).await });
             noted.into_iter().chain([listed]).collect::<Result<(), _>>()
         };
         if let Err(error) = bookkeeping(&memos, writes).await {
@@ -209,16 +238,43 @@ impl Aws {
         self.first_in_queue(clock, queue, old).await
     }
 
-    /// Returns the first of these messages that was not deleted, purged or turned into a dead
-    /// letter.
+    /// The redeliveries of the failing messages that are still in the queue.
+    pub(crate) async fn redelivered(
+        &self,
+        clock: &Arc<dyn Clock>,
+        queue: &QueueKey,
+    ) -> Result<Vec<(MessageId, RedeliveryTimes)>, StoreError> {
+        let list = read_failing(&self.memos(clock.clone()), queue, clock.now()).await?;
+        let messages = Vec::from_iter(list.iter().map(|entry| entry.message.clone()));
+        let present = self.in_queue(clock, queue, messages, MOST_FAILING).await?;
+        let is_present = |entry: &&FailingMessage| {
+            (present.iter()).any(|it| it.sqs_message_id == entry.message.sqs_message_id)
+        };
+        let times = |entry: &FailingMessage| Some((entry.message.message_id, entry.redeliveries?));
+        Ok(list.iter().filter(is_present).filter_map(times).collect())
+    }
+
     async fn first_in_queue(
         &self,
         clock: &Arc<dyn Clock>,
         queue: &QueueKey,
         messages: Vec<RepeatedMessage>,
     ) -> Result<Option<RepeatedMessage>, StoreError> {
+        Ok(self.in_queue(clock, queue, messages, 1).await?.pop())
+    }
+
+    /// Returns the first `most` of these messages that were not deleted, purged or turned into dead
+    /// letters.
+    async fn in_queue(
+        &self,
+        clock: &Arc<dyn Clock>,
+        queue: &QueueKey,
+        messages: Vec<RepeatedMessage>,
+        most: usize,
+    ) -> Result<Vec<RepeatedMessage>, StoreError> {
+        let mut present = Vec::new();
         if messages.is_empty() {
-            return Ok(None);
+            return Ok(present);
         }
         let ids = messages.iter().map(|message| &message.sqs_message_id);
         let marks = ids.map(|id| memo_kinds::repeated_deleted(&queue.consumer, id));
@@ -234,9 +290,12 @@ impl Aws {
                 || purged_at.is_some_and(|at| at >= message.enqueued_at)
                 || letters.has_died(&queue.consumer, &message.sqs_message_id).await?;
             if !is_gone {
-                return Ok(Some(message));
+                present.push(message);
+            }
+            if present.len() == most {
+                break;
             }
         }
-        Ok(None)
+        Ok(present)
     }
 }

@@ -12,6 +12,7 @@ use storybus_aws::{Arrived, Config, DynamoDeadLetters, Mover, SqsQueueControl, S
 use storybus_core::domain::archived::Position;
 use storybus_core::domain::dead_letter::{DeadLetter, DeadLetterHead};
 use storybus_core::domain::delivery::{Delivery, QueueCounts, QueueKey, Settled};
+use storybus_core::domain::flow::{QueueEvents, QueueFlow};
 use storybus_core::domain::job::Turn;
 use storybus_core::domain::time::Millis;
 use storybus_core::domain::trace::{QueueTrace, QueuedMessage};
@@ -178,6 +179,14 @@ impl QueueControl for Moved<SqsQueueControl> {
 
     fn holds_archive(&self, queue: &QueueKey) -> bool {
         self.port.holds_archive(queue)
+    }
+
+    async fn events(&self, queue: &QueueKey) -> Result<QueueEvents, StoreError> {
+        self.port.events(queue).await
+    }
+
+    async fn flow(&self, queue: &QueueKey, now: Millis) -> Option<QueueFlow> {
+        self.port.flow(queue, now).await
     }
 
     async fn measured_age(&self, queue: &QueueKey, now: Millis) -> Option<Duration> {

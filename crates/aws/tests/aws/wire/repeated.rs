@@ -4,8 +4,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use aws_sdk_cloudwatch::types::{Dimension, MetricDatum};
 use storybus_aws::Aws;
 use storybus_core::domain::delivery::{Delivery, QueueKey};
+use storybus_core::domain::flow::RedeliveryTimes;
 use storybus_testaws::Proxy;
 use storybus_testkit::PlainHasher;
 use storybus_testkit::suite::World;
@@ -37,6 +39,32 @@ async fn a_first_delivery_reads_no_orders_and_writes_no_notes() {
         requests,
         ["GetItem", "ReceiveMessage", "Query", "DeleteMessageBatch"]
     );
+}
+
+#[tokio::test]
+async fn the_list_of_failing_messages_has_the_first_and_the_last_two_redeliveries() {
+    let deployed = Deployed::new().await;
+    let world = deployed.instance().await;
+    let (queue, control) = (world.queue().await, world.queue_control());
+    world.send_to(&queue, 1, 1).await;
+    let (mut times, mut held) = (Vec::new(), Vec::new());
+    for _ in 0..5 {
+        if !held.is_empty() {
+            world.release(&queue, &held, Duration::ZERO).await;
+        }
+        deployed.clock.advance(Duration::from_secs(5));
+        held = world.receive(&queue, 1).await;
+        times.push(world.now());
+    }
+    let expected = RedeliveryTimes {
+        first: times[1],
+        previous: Some(times[3]),
+        last: times[4],
+    };
+    let redelivered = async || control.events(&queue).await.unwrap().redelivered;
+    assert_eq!(redelivered().await, [(message_id(1), expected)]);
+    world.acknowledge(&queue, &held).await;
+    assert_eq!(redelivered().await, []);
 }
 
 #[tokio::test]
@@ -142,4 +170,41 @@ async fn when_the_oldest_failing_message_recovers_the_next_one_is_named() {
         world.acknowledge(&queue, &[delivery]).await;
     }
     assert_eq!(named().await, None);
+}
+
+#[tokio::test]
+async fn the_traffic_of_a_queue_ends_with_the_last_minute_that_both_metrics_have() {
+    let deployed = Deployed::new().await;
+    let world = deployed.instance().await;
+    let (queue, now) = (world.queue().await, world.now());
+    let name = deployed.aws.config().queue_name(&queue.consumer);
+    let (sent, deleted) = ("NumberOfMessagesSent", "NumberOfMessagesDeleted");
+    let points = [
+        (sent, 5, 120.0),
+        (deleted, 5, 80.0),
+        (deleted, 3, 7.0),
+        (sent, 2, 9.0),
+    ];
+    let data = points.map(|(metric, minutes_ago, count)| {
+        let at = now.minus(Duration::from_mins(minutes_ago));
+        MetricDatum::builder()
+            .metric_name(metric)
+            .dimensions(Dimension::builder().name("QueueName").value(&name).build())
+            .timestamp(aws_smithy_types::DateTime::from_secs(at.0 / 60_000 * 60))
+            .value(count)
+            .build()
+    });
+    let cloudwatch = aws_sdk_cloudwatch::Client::new(&engine::shared());
+    let request = cloudwatch.put_metric_data().namespace("AWS/SQS");
+    request.set_metric_data(Some(data.into())).send().await.unwrap();
+    // The port waits only a second, which a busy emulator can exceed.
+    let mut flow = None;
+    for _ in 0..60 {
+        flow = world.queue_control().flow(&queue, now).await;
+        if flow.is_some() {
+            break;
+        }
+    }
+    let slots = Vec::from_iter(flow.unwrap().slots.iter().map(|it| (it.arrived, it.succeeded)));
+    assert_eq!(slots, [(120, 80), (0, 0), (0, 7)]);
 }

@@ -51,7 +51,7 @@ const STATES: [(&str, &str, &str, Prepare); 16] = [
         rounds(room, || ());
         room.hold_after_restore();
     }),
-    ("slow", "", "", |room| {
+    ("behind", "", "", |room| {
         room.snapshots(1..=20, "PLANNED");
         rounds(room, || room.work(1, |_| Some("ack")));
     }),
@@ -62,7 +62,7 @@ const STATES: [(&str, &str, &str, Prepare); 16] = [
             Some(if story.ends_with("7") { "reject" } else { "ack" })
         })
     }),
-    ("rejects_all", "dead-letters list", "dead-letters?", |room| {
+    ("nothing_succeeds", "dead-letters list", "dead-letters?", |room| {
         backlog(room, |_| Some("reject"))
     }),
     ("dead_letters", "dead-letters list", "dead-letters?", |room| {
@@ -80,7 +80,7 @@ const STATES: [(&str, &str, &str, Prepare); 16] = [
             });
         },
     ),
-    ("message_fails nothing_succeeds", "", "", |room| {
+    ("nothing_succeeds nothing_succeeds", "", "", |room| {
         rounds(room, || room.work(10, |_| Some("nack")))
     }),
     ("endpoint_gone", "--unpause", "resume?", |room| {
@@ -216,7 +216,7 @@ fn every_view_gives_the_cause_and_the_step_of_the_bus() {
 
 /// The last acknowledgment that the bus has recorded is older than the bad message.
 #[test]
-fn unrecorded_successes_are_not_called_an_outage() {
+fn successes_within_one_minute_show_that_a_message_is_at_fault() {
     let room = Newsroom::new();
     room.snapshots([2], "PLANNED");
     room.work(1, |_| Some("ack"));
@@ -227,8 +227,12 @@ fn unrecorded_successes_are_not_called_an_outage() {
         room.work(10, |story| Some(if story == "s1" { "nack" } else { "ack" }));
         room.wait(16);
     }
-    room.wait(5);
-    assert_eq!(room.findings()[0]["cause"]["failing"]["pattern"], "awaits_retry");
+    room.wait(60);
+    room.work(1, |_| Some("nack"));
+    assert_eq!(
+        room.findings()[0]["cause"]["failing"]["pattern"],
+        "among_successes"
+    );
 }
 
 fn hold(room: &Newsroom, blocks: &[&str]) -> Value {

@@ -166,13 +166,28 @@ fn show_suggests_a_dead_letter_only_where_other_messages_succeed() {
     fail("down", 4);
     let shown = done(&home, &["message", "show", id]);
     assert!(
-        shown.contains("down has not settled it. Nothing succeeds"),
+        shown.contains("down has not settled it. The bus cannot tell yet"),
         "{shown}"
     );
     assert!(!shown.contains("message dead-letter"), "{shown}");
 
     let picky = text(&logins["picky"], "/client_id");
-    assert_eq!(fail("picky", 3).drain(tenant, picky).len(), 1);
+    // The good message succeeds between the first two of three redeliveries.
+    let (mut reader, queue) = (
+        bus.log_in(&logins, "picky"),
+        format!("/v1/tenants/{tenant}/consumers/{picky}"),
+    );
+    let both = reader.get(&format!("{queue}/messages?max=2")).body["messages"].take();
+    let handle = |index: usize| json!({"receipt_handles": [both[index]["receipt_handle"]]});
+    reader.post(&format!("{queue}/nack"), &handle(0));
+    let again = reader.get(&format!("{queue}/messages")).body["messages"][0]["receipt_handle"].take();
+    // The bus orders events by milliseconds.
+    let next_millisecond = || crate::bus::pause(5);
+    next_millisecond();
+    reader.post(&format!("{queue}/ack"), &handle(1));
+    next_millisecond();
+    reader.post(&format!("{queue}/nack"), &json!({"receipt_handles": [again]}));
+    fail("picky", 2);
     let shown = done(&home, &["message", "show", id]);
     assert!(
         shown.contains(&format!("storybus message dead-letter {picky} {id}")),

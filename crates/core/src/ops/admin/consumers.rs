@@ -386,6 +386,7 @@ impl QueueHandle<ControlQueue> {
                 Ok(())
             })
             .await?;
+        bus.keep_last_failure(&self.consumer, &connection).await;
         Ok(Settling {
             written: self.caller.redacted(connection),
             settled_by: bus

@@ -13,9 +13,10 @@ fn a_released_memo_is_read_whole() {
     for (key, text) in &released_memos() {
         let rewrite = match Vec::from_iter(key.split('/'))[..] {
             ["reset", ..] => rewritten::<EndedRefusals>,
-            ["received" | "released" | "acknowledged" | "recovered", ..] | ["signed-out", "everyone"] => {
-                rewritten::<Millis>
-            }
+            ["received" | "released" | "acknowledged", ..] => rewritten::<CallTimes>,
+            ["signed-out", "everyone"] => rewritten::<Millis>,
+            // The bus no longer reads it.
+            ["recovered", ..] => continue,
             // `storybus-inspect` tests its own.
             ["traffic" | "depth", ..] => continue,
             [kind, ..] if kind.starts_with("story-index-") => continue,

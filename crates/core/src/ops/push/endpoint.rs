@@ -360,10 +360,29 @@ impl EndpointState {
         self.failing.truncate(FAILING_KEPT);
     }
 
-    /// The oldest message that keeps failing, and when it came into the queue.
+    /// The oldest messages that have failed, each with the time when it came into the queue.
+    pub fn failing(&self, now: Millis) -> impl Iterator<Item = (MessageId, Millis)> {
+        let present = self.failing.iter().filter(move |message| now < message.until);
+        present.map(|message| (message.id, message.enqueued_at))
+    }
+
+    /// The first of [`failing`](Self::failing).
     pub fn oldest_failing(&self, now: Millis) -> Option<(MessageId, Millis)> {
-        let oldest = self.failing.iter().find(|message| now < message.until)?;
-        Some((oldest.id, oldest.enqueued_at))
+        self.failing(now).next()
+    }
+
+    /// The last delivery that was stored.
+    #[must_use]
+    pub fn delivered_at(&self) -> Option<Millis> {
+        self.breaker.delivered_at()
+    }
+
+    /// The state after an operator has ended all waits. It keeps the last failure, which only operators read.
+    pub(super) fn restarted(self) -> Option<Self> {
+        Some(Self {
+            last_failure: Some(self.last_failure?),
+            ..Self::default()
+        })
     }
 
     /// The last delivery, if one came after a message's first failure and the endpoint is not paused.

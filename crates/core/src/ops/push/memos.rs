@@ -97,6 +97,26 @@ impl Bus {
         }
     }
 
+    /// Carries an endpoint's last failure over a change that has kept its URL. A failure is only logged.
+    pub(crate) async fn keep_last_failure(&self, before: &Connection, after: &Connection) {
+        let pushes = before.push().zip(after.push());
+        let Some((old, new)) = pushes.filter(|(old, new)| old.url == new.url && old.revision != new.revision)
+        else {
+            return;
+        };
+        let memo = Memo::push_endpoint(&after.id, new.revision);
+        let carry = async {
+            if let Some(state) = self.endpoint_at(&after.id, old.revision).await?.restarted() {
+                // The pusher may have stored a newer result already.
+                let text = serde_json::to_string(&state).unwrap_or_default();
+                let expires_at = memo.expires_at(self.ports.clock.now());
+                self.ports.memos.add(memo.key(), &text, expires_at).await?;
+            }
+            Ok(())
+        };
+        is_written(memo.key(), carry.await);
+    }
+
     /// What operators see of an endpoint.
     pub fn status_of(&self, endpoint: &EndpointState) -> PushStatus {
         let status = endpoint.status(self.ports.clock.now());

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use storybus_core::domain::delivery::QueueCounts;
 use storybus_core::domain::time::Millis;
 
-use super::row::{self, Counters, DeadRow, QueueRow};
+use super::row::{self, Counters, DeadRow, QueueRow, RowState};
 use super::window::{ROWS, Window};
 use crate::error::Failure;
 use crate::registry::Queue;
@@ -86,8 +86,27 @@ impl<'a> OpenQueue<'a> {
         let hidden = [was.hidden_until(), row.as_ref().and_then(QueueRow::hidden_until)];
         let is_live = row.as_ref().is_some_and(|row| row.state.is_live());
         self.window.update(position, was.group, hidden, is_live);
+        self.record_flow(position, was, row.as_ref());
         self.state
             .change(Change::Queued((self.queue.id(), position), was.state, row));
+    }
+
+    fn record_flow(&self, position: i64, was: &QueueRow, row: Option<&QueueRow>) {
+        let place = position.cast_unsigned();
+        match row {
+            Some(row) if row.state.is_live() => {
+                if row.receives > was.receives.max(1) {
+                    (self.queue.flow()).note_redelivery(place, row.message_id, self.now());
+                }
+            }
+            _ => {
+                let mut flow = self.queue.flow();
+                flow.note_exit(place);
+                if row.is_some_and(|row| row.state == RowState::Acknowledged) {
+                    flow.note_success(self.now());
+                }
+            }
+        }
     }
 
     /// Copies a row to the dead letters.

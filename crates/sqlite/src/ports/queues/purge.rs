@@ -44,6 +44,8 @@ pub(crate) fn purge(tx: &mut Tx<'_>, queue: &Arc<Queue>, audit: &AuditEntry) -> 
     );
     tx.live_only_from(queue, below);
     tx.touch(id, Touch::Removed);
+    let (purged, now) = (Arc::clone(queue), tx.now());
+    tx.after_commit(move |_| purged.flow().note_purge(now));
     Ok(Some(u64::try_from(visible + in_flight).unwrap_or(0)))
 }
 

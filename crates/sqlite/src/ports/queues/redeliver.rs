@@ -120,6 +120,8 @@ impl Redeliver {
             row.write(&mut *tx.prepare(row::WRITE)?, (queue, tx.next_position()))?;
             tx.count(queue, Counters::of(row.state, 1));
             tx.touch(queue, Touch::Appended);
+            let now = tx.now();
+            tx.after_commit(move |registry| registry.note_arrival(&[queue], now));
         }
         if last > through {
             tx.execute(

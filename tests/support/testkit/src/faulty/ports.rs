@@ -10,6 +10,7 @@ use storybus_core::domain::blank_takedown::BlankTakedown;
 use storybus_core::domain::connection::{Connection, Workspace};
 use storybus_core::domain::dead_letter::{DeadLetter, DeadLetterHead};
 use storybus_core::domain::delivery::{Delivery, QueueCounts, QueueKey, Settled};
+use storybus_core::domain::flow::{QueueEvents, QueueFlow};
 use storybus_core::domain::job::{Job, Turn};
 use storybus_core::domain::message::Publication;
 use storybus_core::domain::open_takedown::OpenTakedown;
@@ -41,6 +42,7 @@ use super::{Call, Faulty, Outcome};
 impl Outcome for () {}
 impl Outcome for Reading {}
 impl Outcome for QueueCounts {}
+impl Outcome for QueueEvents {}
 impl<T> Outcome for Vec<T> {}
 impl<T> Outcome for Option<T> {}
 impl<T> Outcome for (Vec<T>, bool) {}
@@ -181,12 +183,17 @@ faulty!(QueueControl {
     Trace: waiting_since(queue: &QueueKey) -> Result<Option<Millis>, StoreError>;
     Trace: first_of_group(queue: &QueueKey, group: CorrelationId) -> Result<Option<MessageId>, StoreError>;
     Trace: was_seen_again(queue: &QueueKey, message: MessageId) -> Result<bool, StoreError>;
+    Trace: events(queue: &QueueKey) -> Result<QueueEvents, StoreError>;
     Trace: oldest(queue: &QueueKey) -> Result<Option<QueuedMessage>, StoreError>;
     Trace: trace(workspace: &WorkspaceId, message_id: MessageId, publications: &[Position])
         -> Result<Vec<QueueTrace>, StoreError>;
 } without_faults {
     fn holds_archive(&self, queue: &QueueKey) -> bool {
         self.inner.holds_archive(queue)
+    }
+
+    async fn flow(&self, queue: &QueueKey, now: Millis) -> Option<QueueFlow> {
+        self.inner.flow(queue, now).await
     }
 
     async fn measured_age(&self, queue: &QueueKey, now: Millis) -> Option<Duration> {

@@ -6,6 +6,7 @@ use storybus_core::ports::queue_control::PeekedMessage;
 use bytes::Bytes;
 use storybus_core::domain::dead_letter::{Cause, DeadLetter};
 use storybus_core::domain::delivery::{Delivery, QueueCounts, Settled};
+use storybus_core::domain::flow::FlowRecorder;
 use storybus_core::domain::kill_notice::storable_reason;
 use storybus_core::domain::message::{Attributes, Publication};
 use storybus_core::domain::time::Millis;
@@ -75,6 +76,9 @@ pub(super) struct Queue {
     /// The positions of the snapshots that were taken from each job.
     pub(super) delivered_snapshots: BTreeSet<(JobId, String)>,
     pub(super) purged_at: Option<Millis>,
+    pub(super) flow: FlowRecorder,
+    /// When the engine last lost its counts.
+    pub(super) restarted_at: Millis,
 }
 
 impl Queue {
@@ -90,6 +94,7 @@ impl Queue {
             redelivery: None,
         };
         self.entries.insert(number, entry);
+        self.flow.note_arrival(now);
     }
 
     /// Whether a job's position is behind all that it has delivered; it counts as delivered from then on.
@@ -115,6 +120,7 @@ impl Queue {
             redelivery: Some(mark.to_owned()),
         };
         self.entries.insert(number, entry);
+        self.flow.note_arrival(now);
     }
 
     /// Deletes everything but the dead letters; how many messages that were.
@@ -124,13 +130,14 @@ impl Queue {
         self.entries.clear();
         self.attempts.clear();
         self.purged_at = Some(now);
+        self.flow.note_purge(now);
         purged
     }
 
     /// Deletes these messages, dead letters too.
     pub(super) fn erase(&mut self, is_erased: impl Fn(&[u8], &Attributes) -> bool) {
-        self.entries
-            .retain(|_, entry| !is_erased(&entry.body, &entry.attributes));
+        let erased = (self.entries).extract_if(.., |_, entry| is_erased(&entry.body, &entry.attributes));
+        erased.for_each(|(number, _)| self.flow.note_exit(number));
         self.dead
             .retain(|_, letter| !is_erased(&letter.body, &letter.attributes));
         self.exits
@@ -177,8 +184,8 @@ impl Queue {
 
     /// Lets go of everything whose time has passed.
     fn tidy(&mut self, now: Millis) {
-        self.entries
-            .retain(|_, entry| now < entry.enqueued_at.plus(RETENTION));
+        let expired = (self.entries).extract_if(.., |_, entry| now >= entry.enqueued_at.plus(RETENTION));
+        expired.for_each(|(number, _)| self.flow.note_exit(number));
         self.dead
             .retain(|_, letter| letter.taken_by.is_some() || now < letter.dead_at.plus(RETENTION));
         self.exits.retain(|_, left| now < left.until);
@@ -216,6 +223,9 @@ impl Queue {
                 continue;
             }
             entry.receive_count += 1;
+            if entry.receive_count > 1 {
+                self.flow.note_redelivery(number, entry.message_id, now);
+            }
             let hold = Hold {
                 handle: handle(),
                 received_at: now,
@@ -287,6 +297,7 @@ impl Queue {
 
     /// Moves a message to the dead letters.
     fn dead_letter(&mut self, number: u64, cause: Cause, now: Millis) {
+        self.flow.note_exit(number);
         if let Some(entry) = self.entries.remove(&number) {
             let letter = DeadLetter {
                 position: position(number),
@@ -307,6 +318,8 @@ impl Queue {
     pub(super) fn acknowledge(&mut self, handle: &str, now: Millis) -> Settled {
         self.leave(handle, Exit::Acknowledged, now, |queue, number| {
             queue.entries.remove(&number);
+            queue.flow.note_exit(number);
+            queue.flow.note_success(now);
         })
     }
 

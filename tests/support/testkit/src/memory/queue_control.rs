@@ -3,6 +3,7 @@
 use async_trait::async_trait;
 use storybus_core::domain::archived::Position;
 use storybus_core::domain::delivery::QueueKey;
+use storybus_core::domain::flow::{FlowRecorder, QueueEvents, QueueFlow};
 use storybus_core::domain::job::Turn;
 use storybus_core::domain::record::StoryKey;
 use storybus_core::domain::time::Millis;
@@ -14,6 +15,17 @@ use storybus_protocol::id::{CorrelationId, MessageId, WorkspaceId};
 
 use super::Memory;
 use super::snapshots::story_of;
+
+impl Memory {
+    /// Loses the traffic of all queues, as a bus on one machine does when it restarts.
+    pub fn forget_traffic(&self) {
+        let now = self.clock.now();
+        for queue in self.lock().queues.values_mut() {
+            queue.flow = FlowRecorder::default();
+            queue.restarted_at = now;
+        }
+    }
+}
 
 #[async_trait]
 impl QueueControl for Memory {
@@ -137,6 +149,20 @@ impl QueueControl for Memory {
             .queues
             .get_mut(queue)
             .and_then(|queue| queue.waiting_since(now)))
+    }
+
+    async fn events(&self, queue: &QueueKey) -> Result<QueueEvents, StoreError> {
+        let state = self.lock();
+        let events = state.queues.get(queue).map(|it| it.flow.events(it.restarted_at));
+        Ok(events.unwrap_or_default())
+    }
+
+    async fn flow(&self, queue: &QueueKey, now: Millis) -> Option<QueueFlow> {
+        let state = self.lock();
+        state
+            .queues
+            .get(queue)
+            .map(|it| it.flow.flow(it.restarted_at, now))
     }
 
     async fn first_of_group(
