@@ -22,7 +22,7 @@ for (const [way, options] of Object.entries(ways)) {
     await ada.use(/^story.context: /);
     await ada.sees('"ferry-strike-2026"');
     await ada.use(/^Redrive/);
-    await ada.use("Redrive 1 dead letter");
+    await ada.use("Redrive 2 messages, with the outdated ones");
     assert(ada.clicks <= 5);
     const [redriven] = await room.settle(room.graphics, 1, "ack");
     assert.deepEqual(redriven.envelope, room.message("3-developing"));

@@ -103,7 +103,8 @@ def own_jobs(w):
             ]
         )
         for who, queue in d.roles():
-            d.ask("a preview", "POST", f"{queue}/redrive-previews", body, who)
+            previews = f"{queue}/redrive-previews"
+            d.ask("a preview", "POST", previews, body, who, lag=operating.ARCHIVED)
         job = d.job("POST", f"{d.queue}/redrives", body, own, d.queue)
         d.ask("cancelled too late", "DELETE", job, None, own)
         d.job("POST", f"/admin{d.queue}/redrives", body)

@@ -181,7 +181,7 @@ async fn replay_preview(
     let preview = queue.replay_preview(&input.body).await?;
     let mut answer = ReplayPreview::default();
     (answer.count, answer.skipped) = (preview.count as u64, preview.skipped as u64);
-    answer.complete = preview.complete;
+    (answer.total, answer.complete) = (Some(preview.total), preview.complete);
     answer.outdated_story_ids = preview.outdated_story_ids;
     answer.message_types = (preview.types.into_iter())
         .map(|(name, count)| (name, count as u64))

@@ -202,7 +202,10 @@ pub(crate) struct Form {
     pub(crate) is_change: bool,
     /// Tells a repetition of this form from another one.
     once: String,
-    button: String,
+    /// Empty if the form has only its alternative.
+    pub(crate) button: String,
+    /// A second button: the name that it sends, and its words.
+    pub(crate) alternative: Option<(&'static str, String)>,
     is_dangerous: bool,
     back: Link,
     errors: Vec<String>,
@@ -226,6 +229,7 @@ impl Form {
             is_change: false,
             once: token(&request.bus),
             button: button.into(),
+            alternative: None,
             is_dangerous: false,
             back,
             errors: Vec::new(),

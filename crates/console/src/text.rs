@@ -3,6 +3,7 @@
 use std::fmt::{Display, Write as _};
 
 use sha2::{Digest, Sha256};
+use storybus_protocol::admin::DeliveryTotal;
 
 /// A whole number with separators: `1,204`.
 pub(crate) fn number(value: impl Display) -> String {
@@ -17,6 +18,11 @@ pub(crate) fn number(value: impl Display) -> String {
 pub(crate) fn count(value: impl Display, noun: &str) -> String {
     let value = number(value);
     format!("{value} {noun}{}", if value == "1" { "" } else { "s" })
+}
+
+/// `2 messages`, or `at least 2 messages`.
+pub(crate) fn total(total: &DeliveryTotal) -> String {
+    format!("{}{}", total.bound(), count(total.messages, "message"))
 }
 
 /// Seconds in the unit that suits them.

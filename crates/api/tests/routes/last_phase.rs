@@ -81,7 +81,8 @@ fn a_replay_of_the_latest_delivers_the_kill_of_an_archived_story() {
         world.accept(&room, snapshot);
     }
     world.drain(&room);
-    assert_eq!(world.job(&room, "replays", json!({"latest": true}))["moved"], 2);
+    let job = world.job(&room, "replays", json!({"latest": true}));
+    assert_eq!([&job["moved"], &job["newest_snapshots"]], [1, 2]);
     let (first, second): (Vec<_>, Vec<_>) =
         (world.drain(&room).into_iter()).partition(|it| it["payload"]["story_id"] == "story-1");
     assert_eq!(first, [kill, archived]);

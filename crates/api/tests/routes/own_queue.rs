@@ -251,6 +251,7 @@ fn a_redrive_names_outdated_snapshots_and_can_leave_them_out() {
     assert_eq!(
         preview,
         json!({"count": 3, "outdated": 1, "outdated_message_ids": [old["message_id"]], "complete": true,
+            "total": {"messages": 4, "exact": true},
             "takedowns": {"count": 0, "complete": true, "story_ids": []}})
     );
 

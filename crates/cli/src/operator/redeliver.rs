@@ -135,6 +135,8 @@ fn preview_fields(preview: &RedrivePreview) -> Fields {
             .iter()
             .map(|id| ("", Cell::value(id))),
     );
+    let total = preview.total.map(|it| format!("{}{}", it.bound(), it.messages));
+    fields.extend(total.map(|total| ("to deliver", Cell::new(total))));
     fields
 }
 

@@ -15,7 +15,7 @@ use storybus_protocol::rights::{ControlQueue, ReadMessage, ReadQueue, Redeliver,
 use storybus_protocol::rule;
 
 use super::jobs::overlap_warning;
-use crate::form::{Field, Form};
+use crate::form::Form;
 use crate::link::{Link, Params};
 use crate::reply::{self, Answer, page, redirect};
 use crate::text;
@@ -233,41 +233,55 @@ impl Selection {
     }
 }
 
-pub(crate) async fn redrive(v: &Visit) -> Answer {
-    let mut selection = Selection::of(v).await?;
-    let preview = v
-        .queue(ViewQueue)
-        .await?
-        .redrive_preview(&selection.members)
-        .await?;
-    let are_all_outdated = preview.complete && preview.outdated == preview.count;
-    // Someone who has picked only outdated snapshots means those. "All" leaves them out, as on the command line.
-    let means_outdated = are_all_outdated && selection.members.message_ids.is_some();
-    if preview.outdated > 0 && preview.complete && !are_all_outdated {
-        selection.amount = text::count(preview.count - preview.outdated, "dead letter");
+/// Adds a button for each choice about outdated snapshots that would deliver something.
+async fn with_totals(v: &Visit, selection: &Selection, mut form: Form) -> Result<Form, Refusal> {
+    let preview_of = async |skip_outdated| {
+        let members = RedriveMembers {
+            skip_outdated: Some(skip_outdated),
+            ..selection.members.clone()
+        };
+        v.queue(ViewQueue).await?.redrive_preview(&members).await
+    };
+    let preview = preview_of(true).await?;
+    let total = preview.total.unwrap_or_default();
+    if total.is_nothing() {
+        form.button.clear();
+    } else if preview.outdated > 0 || total.messages != preview.count || !total.exact {
+        form.button = format!("Redrive {}", text::total(&total));
+    } else {
+        form.button = format!("Redrive {}", text::count(total.messages, "dead letter"));
     }
-    let mut form = selection.confirmation(v, "Redrive").says(
+    if preview.outdated == 0 {
+        let nothing = "None of them is a dead letter any more, or another job is redriving them.";
+        return Ok(form.says_if_any(total.is_nothing().then_some(nothing)));
+    }
+    let with_outdated = preview_of(false).await?.total.filter(|it| !it.is_nothing());
+    form.alternative = with_outdated.map(|it| {
+        let words = format!("Redrive {}, with the outdated ones", text::total(&it));
+        ("with_outdated", words)
+    });
+    let ids = Vec::from_iter(preview.outdated_message_ids.iter().map(ToString::to_string));
+    let outdated = format!(
+        "{}{} older than the story's present snapshot: {}",
+        if preview.complete { "" } else { "At least " },
+        match preview.outdated {
+            1 => "1 snapshot is".to_owned(),
+            more => format!("{} are", text::count(more, "snapshot")),
+        },
+        text::cut(&ids.join(", "), 188)
+    );
+    Ok(form.says(outdated).says(
+        "Those that the consumer does not need stay dead letters, unless you redrive with the outdated ones. \
+         A total includes the newest snapshots that follow, so that no story stays outdated.",
+    ))
+}
+
+pub(crate) async fn redrive(v: &Visit) -> Answer {
+    let selection = Selection::of(v).await?;
+    let form = selection.confirmation(v, "Redrive").says(
         "They go to the end of the queue, the oldest first. If the cause is not fixed, they come back.",
     );
-    if preview.outdated > 0 {
-        let ids = Vec::from_iter(preview.outdated_message_ids.iter().map(ToString::to_string));
-        form = form.says(format!(
-            "{}{} older than the story's present snapshot: {}",
-            if preview.complete { "" } else { "At least " },
-            match preview.outdated {
-                1 => "1 snapshot is".to_owned(),
-                more => format!("{} are", text::count(more, "snapshot")),
-            },
-            text::cut(&ids.join(", "), 188)
-        ));
-        let meaning = "Redrive those, and then the newest snapshots. Otherwise the ones that the consumer does not need stay dead letters";
-        form.fields = vec![Field::checkbox(
-            "with_outdated",
-            "Outdated snapshots",
-            meaning,
-            means_outdated,
-        )];
-    }
+    let mut form = with_totals(v, &selection, form).await?;
     if let Some(warning) = overlap_warning(v).await? {
         form = form.says(warning);
     }

@@ -166,7 +166,7 @@ pub(crate) async fn cancel(v: &Visit) -> Answer {
     );
     let form = form.says(format!(
         "It has delivered {} so far. They stay in the queue.",
-        text::count(job.moved, "message")
+        text::count(job.delivered(), "message")
     ));
     let write = async {
         v.workspace(CancelJob).await?.job_cancel(v.id().parse()).await?;

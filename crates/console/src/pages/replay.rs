@@ -28,6 +28,13 @@ struct Preview<'a> {
     type_warnings: Vec<Warning>,
 }
 
+impl Preview<'_> {
+    /// How many messages follow the selected ones.
+    fn following(&self) -> u64 {
+        (self.preview.total.messages).saturating_sub(self.preview.count as u64)
+    }
+}
+
 pub(crate) async fn show(v: &Visit) -> Answer {
     let name = v.queue(ViewQueue).await?.consumer().name;
     let range = v.range();

@@ -185,7 +185,7 @@ fn small_forms_say_what_they_do() {
     }
     let letters = world.get(&cookie, &room.page("dead-letters"));
     let form = world.get(&cookie, &letters.link("Redrive all"));
-    let job = world.submit(&cookie, form.says("Redrive 1 dead letter"), &[]);
+    let job = world.submit(&cookie, form.says("Redrive 1 message"), &[]);
     world.finish_jobs();
     assert_eq!(world.settle_all(&room, &room.consumer, None).len(), 1);
 

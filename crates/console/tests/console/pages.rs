@@ -189,7 +189,8 @@ fn a_replay_delivers_what_its_preview_showed() {
     world
         .get(&cookie, started.header("location"))
         .says("Done")
-        .says("1 message");
+        // The snapshot that was published after the preview follows.
+        .says("2 messages 1 of them at the end");
     for from in ["", "yesterday", "2001-01-01T00:00", "9999-01-01T00:00"] {
         assert_eq!(
             world

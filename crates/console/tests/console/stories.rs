@@ -148,11 +148,42 @@ fn a_replay_ends_with_the_newest_snapshots_that_its_preview_announces() {
     assert!(!preview(time()).says("3 messages").text().contains("outdated"));
 
     let form = preview(between);
-    let started = world.submit(&cookie, form.says("outdated snapshots of 1 story"), &[]);
+    let started = world.submit(
+        &cookie,
+        form.says("outdated snapshots of 1 story")
+            .says("Replay 3 messages"),
+        &[],
+    );
     world.finish_jobs();
     world
         .get(&cookie, started.header("location"))
-        .says("Then delivered");
+        .says("3 messages 1 of them at the end");
+    world.get(&cookie, "jobs").says("3 messages");
     let replayed = world.settle_all(&room, &room.consumer, None);
     assert_eq!((replayed.len(), replayed.last()), (3, Some(&newer)));
+}
+
+#[test]
+fn a_redrive_has_a_button_with_its_total_for_each_choice_that_delivers_something() {
+    for has_current_letter in [false, true] {
+        let world = World::new();
+        let (room, cookie) = (world.room("desk"), world.sign_in(&world.admin));
+        for _ in 0..3 {
+            world.dead_letter(&room, "older", "no");
+        }
+        world.publish(&room, world.snapshot(&room, "newer"));
+        world.settle_all(&room, &room.consumer, has_current_letter.then_some("no"));
+        world.wait(1);
+        let list = world.get(&cookie, &room.page("dead-letters"));
+        let form = world.get(&cookie, &list.link("Redrive all"));
+        form.says("Redrive 4 messages, with the outdated ones");
+        assert_eq!(form.text().contains("Redrive 1 message"), has_current_letter);
+        assert_eq!(
+            form.html.contains("<button class=\"primary\""),
+            has_current_letter
+        );
+        world.submit(&cookie, &form, &[("with_outdated", "on")]);
+        world.finish_jobs();
+        assert_eq!(world.settle_all(&room, &room.consumer, None).len(), 4);
+    }
 }

@@ -332,6 +332,17 @@ impl Job {
         self.created_by == BUS_ACTOR && matches!(self.work, Work::Latest(_))
     }
 
+    /// Whether it is a stored job, and not the dry run of a preview.
+    pub(crate) fn is_saved(&self) -> bool {
+        self.version > 0
+    }
+
+    /// How many messages it has put into the queue, with those of its last phase. Of an erasure: how many it has erased.
+    #[must_use]
+    pub fn delivered(&self) -> u64 {
+        self.moved + self.last_phase.delivered
+    }
+
     /// Whether it has ended.
     #[must_use]
     pub fn is_over(&self) -> bool {

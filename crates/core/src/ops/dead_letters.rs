@@ -9,7 +9,7 @@ use storybus_protocol::id::MessageId;
 use storybus_protocol::rights::{ControlQueue, ReadQueue, ViewQueue};
 
 use super::admin::{Page, details, not_a_place, refuse_faults, refused_by_registry};
-use super::jobs::{DeadLetterSelection as _, RedriveMembers};
+use super::jobs::{DeadLetterSelection as _, DryRun, RedriveMembers, redrive_work};
 use super::losses::{PREVIEW_MESSAGES, PREVIEW_TIME, count_takedown};
 use super::refused_by_store;
 use super::scan::{CHUNK, Scan};
@@ -182,15 +182,20 @@ impl QueueHandle<ViewQueue> {
         }
     }
 
-    /// Counts what a redrive would find, and the outdated snapshots and the kills among it. Writes nothing.
+    /// Counts the selected dead letters, the outdated snapshots and the kills among them, and the messages that
+    /// their redrive would deliver. Writes nothing.
     ///
     /// # Errors
     ///
     /// `400 request.invalid`.
     pub async fn redrive_preview(&self, members: &RedriveMembers) -> Result<RedrivePreview, Refusal> {
-        let Principal { bus, .. } = &self.caller;
+        let Principal { bus, actor, .. } = &self.caller;
         let selected = selection(members, |_| ())?;
         let queue = &self.key;
+        let mut redrive = match members.only_outdated {
+            Some(true) => None,
+            _ => Some(DryRun::begin(bus, actor, &self.consumer, redrive_work(members))?),
+        };
         let deadline = bus.ports.clock.now().plus(PREVIEW_TIME);
         let (mut preview, mut after, mut counted) = (RedrivePreview::default(), None, 0);
         let mut takedowns = Takedowns::default();
@@ -220,6 +225,12 @@ impl QueueHandle<ViewQueue> {
                 }
             }
             preview.complete = !more;
+            if let Some(redrive) = &mut redrive {
+                redrive.add_letters(letters).await;
+            }
+        }
+        if let Some(redrive) = redrive {
+            preview.total = Some(redrive.end_redrive(preview.complete).await);
         }
         takedowns.complete = preview.complete;
         preview.takedowns = Some(takedowns);

@@ -296,7 +296,10 @@ members! {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct ReplayPreview {
-    /// How many of the counted messages it would deliver.
+    /// All messages that it would put into the queue. A bus before 0.16.0 does not tell.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub total: Option<DeliveryTotal>,
+    /// How many of the counted messages it selects.
     pub count: u64,
     /// How many the selection or the consumer's filter leaves out.
     pub skipped: u64,
@@ -309,9 +312,33 @@ pub struct ReplayPreview {
     /// The last messages that are not among the first.
     pub last: Vec<StoryMessage>,
     /// The stories whose last replayed snapshot is outdated, so that their newest one would follow. Absent if the bus cannot
-    /// name them all: the count is not complete, or it has snapshots of more than 1,000 stories.
+    /// name them all, because `total` is not exact.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub outdated_story_ids: Option<Vec<String>>,
+}
+
+/// How many messages a job would put into a queue, with the newest snapshots and blank takedowns that follow.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct DeliveryTotal {
+    /// Their number, if nothing is published in the meantime.
+    pub messages: u64,
+    /// False if the bus has run out of time or messages, so that the job delivers at least so many.
+    pub exact: bool,
+}
+
+impl DeliveryTotal {
+    /// Whether the job would certainly deliver nothing.
+    #[must_use]
+    pub fn is_nothing(self) -> bool {
+        self.exact && self.messages == 0
+    }
+
+    /// The words before the number.
+    #[must_use]
+    pub fn bound(self) -> &'static str {
+        if self.exact { "" } else { "at least " }
+    }
 }
 
 /// Why a deletion of outdated dead letters keeps some, and what to do with them.
@@ -325,6 +352,9 @@ pub const KEPT_LETTERS_NOTE: &str = "An outdated letter stays if the consumer ma
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct RedrivePreview {
+    /// All messages that the redrive would put into the queue. Absent with `only_outdated`, and from a bus before 0.16.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub total: Option<DeliveryTotal>,
     /// How many of the counted dead letters the request selects, outdated ones included.
     pub count: u64,
     /// How many of them are snapshots whose story has accepted another one since.

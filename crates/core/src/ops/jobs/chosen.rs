@@ -114,14 +114,11 @@ impl Bus {
             scanned: MAX_REDELIVERIES,
             bytes: STEP_BYTES,
         };
-        let archive = &self.ports.archive;
-        let part = archive.read(
-            &job.workspace,
-            TimeRange { from, to },
-            job.position.as_ref(),
-            selection,
-            limits,
-        );
+        let (archive, range, after) = (&self.ports.archive, TimeRange { from, to }, job.position.as_ref());
+        let part = match job.is_saved() {
+            true => archive.read(&job.workspace, range, after, selection, limits),
+            false => archive.read_stored(&job.workspace, range, after, selection, limits),
+        };
         let mut part = part.await.map_err(failed("archive.read"))?;
         // A message that was published twice is delivered once.
         let mut unmet: BTreeSet<_> = job.unmet.iter().collect();

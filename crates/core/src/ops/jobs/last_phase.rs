@@ -270,6 +270,10 @@ impl Bus {
     }
 
     pub(super) async fn has_snapshots_until(&self, job: &Job, time: Millis) -> Result<bool, StepFailed> {
+        // A preview counts with the snapshots that are stored.
+        if !job.is_saved() {
+            return Ok(true);
+        }
         let is_complete = self.ports.snapshots.is_complete(&job.workspace, time).await;
         is_complete.map_err(failed("snapshots.is_complete"))
     }

@@ -134,10 +134,10 @@ impl Bus {
         } else {
             progress.end = (next.walk == Walk::Over).then_some(JobState::Done);
         }
-        progress.moved = count(snapshots.len());
         let hidden = self.with_hidden_kill(job, consumer, &snapshots).await?;
         // The last phase delivers those after their kill. An inbox would skip a kill that came second.
         snapshots.retain(|it| story_of(&it.head).is_none_or(|story| !hidden.contains(&story)));
+        progress.moved = count(snapshots.len());
         for snapshot in snapshots.iter().filter(|_| lags) {
             progress.touched.delivered_message(&snapshot.head);
         }

@@ -2,10 +2,11 @@
 //!
 //! `replay` and `redrive` check the request and make the job, and `self_service` has the limits for a
 //! consumer that asks itself. `step` does the work, with `redrive_step`, `chosen`, `latest` and `erasure` for
-//! those kinds, and `last_phase` ends it with the newest snapshots. `preview` and `listing` show what a replay selects, and `manage`
-//! shows and cancels jobs.
+//! those kinds, and `last_phase` ends it with the newest snapshots. `preview` and `listing` show what a replay selects,
+//! `dry_run` counts a job's deliveries for a preview, and `manage` shows and cancels jobs.
 
 mod chosen;
+mod dry_run;
 mod erasure;
 mod erasure_kill;
 mod erasure_survey;
@@ -39,9 +40,11 @@ use crate::domain::time::Millis;
 use crate::ports::ledger::Written;
 use crate::ports::{BusEvent, StoreError};
 
+pub(crate) use dry_run::DryRun;
 pub use listing::{ArchivePage, check_listing};
 pub use preview::ReplayPreview;
 pub use progress::{StepFailed, Stepped};
+pub(crate) use redrive::redrive_work;
 pub use redrive::{DeadLetterSelection, MAX_MESSAGE_IDS, check_redrive};
 pub use replay::{MAX_SELECTED, replay_faults};
 pub use storybus_protocol::admin::{RedriveMembers, ReplayMembers};

@@ -138,7 +138,7 @@ impl Bus {
             if story.state().takedown().is_none() {
                 return Ok(None);
             }
-            let publication = self.publication_of(story).await?;
+            let publication = self.publication_for(job, story).await?;
             let can_get_it = story.passes(consumer) || story.was_routed_to(consumer, publication);
             // The round follows a takedown that is undecided, and its delivery comes after this one.
             if publication == Publication::Undecided || (can_get_it && publication != Publication::Never) {

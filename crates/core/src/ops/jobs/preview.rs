@@ -1,29 +1,28 @@
 //! What a replay would deliver.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use storybus_protocol::id::{ConnectionId, WorkspaceId};
+use storybus_protocol::admin::DeliveryTotal;
+use storybus_protocol::id::ConnectionId;
 use storybus_protocol::rights::ViewQueue;
 
 use super::ReplayMembers;
+use super::dry_run::DryRun;
 use super::latest::WantedSnapshots;
+use super::touched::story_of;
 use crate::bus::Bus;
 use crate::domain::archived::{Head, Order, TimeRange};
 use crate::domain::connection::{Role, Workspace};
 use crate::domain::filter::Filter;
 use crate::domain::job::{Latest, Work};
-use crate::domain::kill_notice::{is_head_of_erased, is_kill_notice};
 use crate::domain::refusal::Refusal;
 use crate::ops::refused_by_store;
 use crate::ops::rights::{Principal, QueueHandle};
 use crate::ops::scan::CHUNK;
-use crate::ports::StoreError;
 use crate::ports::archive::HeadQuery;
 
 /// How many messages from the start of the range a preview counts.
 const COUNTED: usize = 10_000;
-/// For so many stories it looks up whether the replay ends with their newest snapshot.
-const CHECKED_STORIES: usize = 1000;
 /// How many messages it shows from each end.
 const SHOWN: usize = 3;
 /// How long a preview of the last snapshots counts: it reads their bodies.
@@ -34,7 +33,9 @@ const LATEST_TIME: std::time::Duration = std::time::Duration::from_secs(3);
 pub struct ReplayPreview {
     /// The range, which ends now at the latest. A replay of the last snapshots has none.
     pub range: Option<TimeRange>,
-    /// How many of the counted messages the replay would deliver.
+    /// All messages that the replay would put into the queue.
+    pub total: DeliveryTotal,
+    /// How many of the counted messages it selects.
     pub count: usize,
     /// How many of them the selection or the consumer's filter leaves out.
     pub skipped: usize,
@@ -51,32 +52,6 @@ pub struct ReplayPreview {
 }
 
 impl Bus {
-    /// `replayed` has the oldest message first. `None`: the stories are too many, or an id is too long.
-    async fn stories_left_outdated(
-        &self,
-        workspace: &WorkspaceId,
-        replayed: &[Head],
-    ) -> Result<Option<Vec<String>>, StoreError> {
-        let mut last_replayed = BTreeMap::new();
-        let snapshots = replayed.iter().filter(|head| head.attributes.is_snapshot());
-        last_replayed.extend(snapshots.filter_map(|head| Some((head.about.story?, head))));
-        if last_replayed.len() > CHECKED_STORIES {
-            return Ok(None);
-        }
-        let newest = self
-            .story_heads(workspace, last_replayed.keys().copied().collect())
-            .await?;
-        last_replayed.retain(|story, last| {
-            let is_same =
-                |id| id == last.message_id || (is_head_of_erased(id) && is_kill_notice(&last.attributes));
-            !newest.get(story).copied().is_some_and(is_same)
-        });
-        Ok(last_replayed
-            .values()
-            .map(|last| last.about.story_id.clone())
-            .collect())
-    }
-
     async fn latest_preview(
         &self,
         workspace: &Workspace,
@@ -119,6 +94,29 @@ impl Bus {
 }
 
 impl QueueHandle<ViewQueue> {
+    /// The total of a replay that selects `count` messages, and the stories whose newest snapshots follow.
+    async fn replay_total(
+        &self,
+        work: &Work,
+        count: usize,
+        is_counted_whole: bool,
+    ) -> Result<(DeliveryTotal, BTreeSet<[u8; 16]>), Refusal> {
+        let (mut total, mut followed) = Default::default();
+        if is_counted_whole {
+            let Principal { bus, actor, .. } = &self.caller;
+            (total, followed) = DryRun::begin(bus, actor, &self.consumer, work.clone())?
+                .replay()
+                .await;
+        }
+        let DeliveryTotal { messages, exact } = total;
+        let messages = if exact {
+            messages
+        } else {
+            messages.max(count as u64)
+        };
+        Ok((DeliveryTotal { messages, exact }, followed))
+    }
+
     /// Previews a replay. Writes nothing.
     ///
     /// # Errors
@@ -131,9 +129,11 @@ impl QueueHandle<ViewQueue> {
             .replay_plan(actor, &self.workspace, consumer, members, bus.ports.clock.now())
             .await?;
         if let (Role::Consumer(role), Work::Latest(latest)) = (&consumer.role, &work) {
-            return bus
+            let mut preview = bus
                 .latest_preview(&self.workspace, &consumer.id, &role.filter, latest)
-                .await;
+                .await?;
+            preview.total = self.replay_total(&work, preview.count, preview.complete).await?.0;
+            return Ok(preview);
         }
         let (
             Role::Consumer(role),
@@ -172,13 +172,12 @@ impl QueueHandle<ViewQueue> {
             *types.entry(head.attributes.message_type.clone()).or_default() += 1;
         }
         let count = heads.len();
-        let outdated_story_ids = match complete {
-            true => bus
-                .stories_left_outdated(workspace, &heads)
-                .await
-                .map_err(refused)?,
-            false => None,
-        };
+        let (total, followed) = self.replay_total(&work, count, complete).await?;
+        let ids = heads
+            .iter()
+            .filter_map(|head| Some((story_of(head)?, &head.about.story_id)));
+        let ids = BTreeMap::from_iter(ids.filter(|(story, _)| followed.contains(story)));
+        let outdated_story_ids = Option::from_iter(ids.into_values().cloned()).filter(|_| total.exact);
         let mut last = heads.split_off(SHOWN.min(count));
         if !complete {
             last = archive
@@ -191,6 +190,7 @@ impl QueueHandle<ViewQueue> {
         last.drain(..last.len().saturating_sub(SHOWN));
         Ok(ReplayPreview {
             range: Some(range),
+            total,
             count,
             skipped: counted - count,
             complete,

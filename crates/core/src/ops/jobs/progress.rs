@@ -129,6 +129,9 @@ impl Bus {
         mark: &str,
         messages: &[Redelivery],
     ) -> Result<Redelivered, StoreError> {
+        if !job.is_saved() {
+            return Ok(Redelivered::Done);
+        }
         let control = &self.ports.queue_control;
         let mut turn = job.turn();
         turn.last_phase_step = job.last_phase.has_turn().then_some(job.steps);

@@ -141,6 +141,18 @@ pub fn check_redrive(members: &RedriveMembers) -> Result<(), Refusal> {
     }
 }
 
+/// The work of a redrive whose members have no faults.
+pub(crate) fn redrive_work(members: &RedriveMembers) -> Work {
+    let mut filter = members.filter();
+    filter.cause.take_if(|cause| cause.reason().is_some());
+    Work::Redrive {
+        message_ids: members.chosen().map(|ids| ids.into_iter().collect()),
+        filter,
+        reason_digest: members.reason.as_deref().map(reason_digest),
+        skip_outdated: members.skip_outdated.unwrap_or_default(),
+    }
+}
+
 impl QueueHandle<Redeliver> {
     /// Begins a redrive of a consumer's dead letters.
     ///
@@ -152,8 +164,7 @@ impl QueueHandle<Redeliver> {
         let Principal { bus, actor, .. } = &self.caller;
         refuse_faults(members.faults())?;
         check_redrive(members)?;
-        let chosen = members.chosen();
-        let total = match &chosen {
+        let total = match members.chosen() {
             Some(chosen) => u64::try_from(chosen.len()).ok(),
             None => {
                 let counts = bus.ports.queues.counts(&self.key).await;
@@ -161,14 +172,7 @@ impl QueueHandle<Redeliver> {
                 (!counts.has_more_dead_letters).then_some(counts.dead_lettered)
             }
         };
-        let mut filter = members.filter();
-        filter.cause.take_if(|cause| cause.reason().is_some());
-        let work = Work::Redrive {
-            message_ids: chosen.map(|ids| ids.into_iter().collect()),
-            filter,
-            reason_digest: members.reason.as_deref().map(reason_digest),
-            skip_outdated: members.skip_outdated.unwrap_or_default(),
-        };
+        let work = redrive_work(members);
         let now = bus.ports.clock.now();
         bus.delivery_start(actor, &self.consumer, work, total, details(members), now)
             .await

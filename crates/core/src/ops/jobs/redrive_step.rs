@@ -9,23 +9,23 @@ use super::last_phase::AT_ONCE;
 use super::progress::{Progress, STEP_BYTES, StepFailed, count, failed, from_dead_letter, mark};
 use super::touched::Touched;
 use crate::bus::Bus;
+use crate::domain::archived::Position;
 use crate::domain::connection::Connection;
 use crate::domain::dead_letter::{Cause, DeadLetter, DeadLetterFilter, reason_digest};
 use crate::domain::delivery::QueueKey;
 use crate::domain::envelope::is_archiving;
-use crate::domain::job::{Job, JobState};
+use crate::domain::job::{Job, JobState, Work};
 use crate::domain::record::StoryKey;
 use crate::ops::scan::CHUNK;
 use crate::ports::StoreError;
 use crate::ports::dead_letters::{DeadLetterLimits, Wanted};
 use crate::ports::queue_control::MAX_REDELIVERIES;
 
-/// The members of [`Work::Redrive`](crate::domain::job::Work::Redrive).
+/// The members of [`Work::Redrive`] that select its dead letters.
 pub(super) struct Redrive<'a> {
     pub(super) chosen: Option<&'a [MessageId]>,
     pub(super) filter: &'a DeadLetterFilter,
     pub(super) reason_digest: Option<&'a str>,
-    pub(super) skip_outdated: bool,
 }
 
 impl Bus {
@@ -82,12 +82,29 @@ impl Bus {
         // that rejects it again and again would keep the job running for ever.
         let mark = mark(job);
         taken.retain(|letter| letter.redelivery.as_ref() != Some(&mark));
+        self.deliver_letters(job, consumer, taken, position).await
+    }
+
+    /// Delivers the letters that a step has taken up to `position`, unless the job leaves them out as outdated.
+    pub(super) async fn deliver_letters(
+        &self,
+        job: &Job,
+        consumer: &Connection,
+        mut taken: Vec<DeadLetter>,
+        position: Option<Position>,
+    ) -> Result<Option<Progress>, StepFailed> {
         let (scanned, met) = (
             count(taken.len()),
             taken.iter().map(|letter| letter.message_id).collect(),
         );
         let mut touched = Touched::default();
-        if redrive.skip_outdated {
+        if matches!(
+            job.work,
+            Work::Redrive {
+                skip_outdated: true,
+                ..
+            }
+        ) {
             // They stay taken until the job ends and releases them.
             let skipped = self.skip_replaced(job, consumer, &mut taken).await;
             for story in skipped.map_err(failed("stories.get"))? {

@@ -84,32 +84,41 @@ impl Bus {
         };
         let consumer = self.ports.connections.get(&queue.consumer).await;
         let consumer = consumer.map_err(failed("connections.get"))?;
-        let Some(
-            consumer @ Connection {
-                role: Role::Consumer(role),
-                ..
-            },
-        ) = &consumer
-        else {
+        let Some(consumer) = &consumer else {
             return Ok(Some(Progress::no_queue(job)));
         };
         let is_being_purged = self.is_being_purged(&queue).await;
         if is_being_purged.map_err(failed("queue_control.purged_at"))? {
             return Ok(Some(Progress::default()));
         }
-        let step = match &job.work {
+        let Some(mut progress) = self.next_delivery(job, consumer).await? else {
+            return Ok(None);
+        };
+        self.note_doubtful(job, &mut progress).await?;
+        Ok(Some(progress))
+    }
+
+    /// One step of a replay or a redrive. `None`: the turn is over.
+    pub(super) async fn next_delivery(
+        &self,
+        job: &Job,
+        consumer: &Connection,
+    ) -> Result<Option<Progress>, StepFailed> {
+        let (Some(queue), Role::Consumer(role)) = (job.queue(), &consumer.role) else {
+            return Ok(Some(Progress::no_queue(job)));
+        };
+        match &job.work {
             _ if job.last_phase.has_turn() => self.last_phase_step(job, consumer).await,
             Work::Redrive {
                 message_ids,
                 filter,
                 reason_digest,
-                skip_outdated,
+                ..
             } => {
                 let redrive = Redrive {
                     chosen: message_ids.as_deref(),
                     filter,
                     reason_digest: reason_digest.as_deref(),
-                    skip_outdated: *skip_outdated,
                 };
                 self.redrive(job, (&queue, consumer), redrive).await
             }
@@ -126,12 +135,7 @@ impl Bus {
                 };
                 self.replay(job, progress, messages).await
             }
-        };
-        let Some(mut progress) = step? else {
-            return Ok(None);
-        };
-        self.note_doubtful(job, &mut progress).await?;
-        Ok(Some(progress))
+        }
     }
 
     /// The next messages of a period, and the progress that their delivery makes.
@@ -147,7 +151,7 @@ impl Bus {
             bytes: STEP_BYTES,
         };
         let (archive, after) = (&self.ports.archive, job.position.as_ref());
-        let part = match job.cancel_requested {
+        let part = match job.cancel_requested || !job.is_saved() {
             true => archive.read_stored(&job.workspace, range, after, selection, limits),
             false => archive.read(&job.workspace, range, after, selection, limits),
         };

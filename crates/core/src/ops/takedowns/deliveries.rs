@@ -134,7 +134,7 @@ impl Bus {
         for stories in Vec::from_iter(ended).chunks(READS_AT_ONCE) {
             let reads = stories
                 .iter()
-                .map(|(digest, ids)| self.read_delivered(queue, *digest, ids));
+                .map(|(digest, ids)| self.read_delivered(job, *digest, ids));
             let found = try_join_all(Vec::from_iter(reads)).await?.into_iter().flatten();
             delivered.extend(found.map(|it| (it.story.key.clone(), it)));
         }
@@ -166,12 +166,12 @@ impl Bus {
 
     async fn read_delivered(
         &self,
-        queue: &QueueKey,
+        job: &Job,
         digest: [u8; 16],
         messages: &[(MessageId, StoryType)],
     ) -> Result<Option<Delivered>, StoreError> {
         let key = StoryKey {
-            workspace: queue.workspace.clone(),
+            workspace: job.workspace.clone(),
             digest,
         };
         let Some(story) = TakenDown::read(&*self.ports.stories, &key).await? else {
@@ -179,7 +179,7 @@ impl Bus {
         };
         // Without an archiving, each delivery of the takedown replaces the earlier ones, whatever they were.
         let publication = match story.is_archived() {
-            true => self.publication_of(&story).await?,
+            true => self.publication_for(job, &story).await?,
             false => Publication::Undecided,
         };
         Ok(Some(Delivered {

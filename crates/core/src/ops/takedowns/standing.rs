@@ -10,6 +10,7 @@ use crate::bus::Bus;
 use crate::domain::bare_snapshot::{DEFAULT_TOPIC, SYSTEM, StoryFacts, number_after, snapshot_attributes};
 use crate::domain::blank_takedown::{BlankTakedown, bare_snapshot, blank_takedown_id, is_made_from};
 use crate::domain::connection::{Connection, Consumer, Role};
+use crate::domain::job::Job;
 use crate::domain::kill_notice::is_kill_notice_id;
 use crate::domain::message::Attributes;
 use crate::domain::open_takedown::{Lacking, Stage, TakedownDelivery};
@@ -229,6 +230,20 @@ impl Bus {
 
     /// Finds out whether a story's takedown was published.
     pub(crate) async fn publication_of(&self, story: &TakenDown) -> Result<Publication, StoreError> {
+        self.find_publication(story, true).await
+    }
+
+    /// The same for a step of a job.
+    pub(crate) async fn publication_for(
+        &self,
+        job: &Job,
+        story: &TakenDown,
+    ) -> Result<Publication, StoreError> {
+        self.find_publication(story, job.is_saved()).await
+    }
+
+    /// On AWS, the store of snapshots writes its progress when it is asked whether it is complete. A preview may not.
+    async fn find_publication(&self, story: &TakenDown, may_write: bool) -> Result<Publication, StoreError> {
         let (workspace, window) = (&story.key.workspace, self.settings.window);
         let now = self.ports.clock.now();
         let record = self.record_of(&story.key, story.message_id).await?;
@@ -242,11 +257,11 @@ impl Bus {
             _ => {}
         }
         // The attempt may have ended between the publication and the mark.
-        let is_complete = self
-            .ports
-            .snapshots
-            .is_complete(workspace, attempted_at.plus(window));
-        let is_complete = is_complete.await?;
+        let until = attempted_at.plus(window);
+        let is_complete = match may_write {
+            true => self.ports.snapshots.is_complete(workspace, until).await?,
+            false => (self.ports.archive.incomplete_since().await?).is_none_or(|since| since >= until),
+        };
         let archived = self.ports.archive.find(workspace, story.message_id).await?;
         Ok(match archived.last() {
             Some(head) => Publication::At(head.published_at),

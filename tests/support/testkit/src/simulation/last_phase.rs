@@ -14,6 +14,7 @@ use storybus_core::domain::delivery::{Delivery, QueueKey};
 use storybus_core::domain::envelope::read_payload;
 use storybus_core::domain::filter::Filter;
 use storybus_core::domain::job::{Job, JobState};
+use storybus_core::domain::open_takedown::OpenTakedown;
 use storybus_core::domain::time::Millis;
 use storybus_core::ops::Caller;
 use storybus_core::ops::admin::ConsumerMembers;
@@ -21,9 +22,11 @@ use storybus_core::ops::jobs::{RedriveMembers, ReplayMembers, Stepped};
 use storybus_core::ops::publish::PublishRequest;
 use storybus_core::ports::EngineStores;
 use storybus_core::ports::archive::HeadQuery;
+use storybus_core::ports::takedowns::TakedownQuery;
 use storybus_core::{Bus, Settings};
+use storybus_protocol::admin::DeliveryTotal;
 use storybus_protocol::id::{JobId, MessageId};
-use storybus_protocol::rights::{CancelJob, ControlQueue, Redeliver};
+use storybus_protocol::rights::{CancelJob, ControlQueue, Redeliver, ViewQueue};
 
 use super::{Choices, Message};
 use crate::faulty::{self, Call, Director, Fault, Plan};
@@ -211,7 +214,7 @@ impl Newsroom {
         )
     }
 
-    async fn start_job(&self, published: &[(Snapshot, Millis)]) -> (Job, Request) {
+    async fn start_job(&self, published: &[(Snapshot, Millis)]) -> (Job, Request, Option<DeliveryTotal>) {
         let any = || published[self.pick(published.len())];
         let (mut replay, mut redrive) = (ReplayMembers::default(), RedriveMembers::default());
         let ids = || {
@@ -242,25 +245,38 @@ impl Newsroom {
             }
         };
         let host = self.plain_bus().as_host();
+        let viewed = host.queue("w1", "c1", ViewQueue).await.unwrap();
+        let queue = host.queue("w1", "c1", Redeliver).await.unwrap();
+        let mut total = None;
+        // Many events would make any preview wrong.
+        if self.script.lock().unwrap().events_left < EVENTS {
+            let before = self.stored().await;
+            total = match redrive.skip_outdated {
+                Some(_) => viewed.redrive_preview(&redrive).await.unwrap().total,
+                None => Some(viewed.replay_preview(&replay).await.unwrap().total),
+            };
+            assert!(total.is_some());
+            assert_eq!(self.stored().await, before, "a preview has written something");
+        }
         let job = match redrive.skip_outdated {
-            Some(_) => {
-                host.queue("w1", "c1", Redeliver)
-                    .await
-                    .unwrap()
-                    .redrive_start(&redrive)
-                    .await
-            }
-            None => {
-                host.queue("w1", "c1", Redeliver)
-                    .await
-                    .unwrap()
-                    .replay_start(&replay)
-                    .await
-            }
+            Some(_) => queue.redrive_start(&redrive).await,
+            None => queue.replay_start(&replay).await,
         };
         let job = job.unwrap();
         self.script.lock().unwrap().jobs.push(job.id.clone());
-        (job, request)
+        (job, request, total)
+    }
+
+    /// The depth of the queue, and the open takedowns.
+    async fn stored(&self) -> (u64, Vec<OpenTakedown>) {
+        let query = TakedownQuery {
+            workspace: None,
+            only_unexamined: false,
+            after: None,
+            limit: 1000,
+        };
+        let depth = self.stores.queues.depth(&self.queue).await.unwrap();
+        (depth, self.stores.takedowns.list(&query).await.unwrap())
     }
 
     async fn finish_jobs(self: &Arc<Self>, archive: &impl AsyncFn()) {
@@ -339,6 +355,7 @@ impl Director for Newsroom {
 ///
 /// - Unless each story that a job has touched ends with the newest snapshot that the filter passes, and is off air if
 ///   it was killed. A killed story may end with a blank takedown instead. After a whole redrive, that holds for every story.
+/// - Unless the preview of an undisturbed job, and its own total, count the messages that the queue receives.
 /// - If an undisturbed replay of a period delivers a snapshot that this does not need.
 pub async fn check(
     stores: EngineStores,
@@ -405,7 +422,7 @@ pub async fn check(
     }
     newsroom.finish_jobs(&archive).await;
     handled.extend(newsroom.handle_queue(|| false).await);
-    for (job, _) in &mut jobs {
+    for (job, ..) in &mut jobs {
         *job = newsroom.stores.jobs.get(&job.id).await.unwrap().unwrap();
         assert_ne!(job.state, JobState::Failed, "seed {seed}");
     }
@@ -422,8 +439,8 @@ pub async fn check(
     );
     let blanked = handled.iter().filter(|(it, _)| it.kind == Kind::Blank);
     let blanked = BTreeSet::from_iter(blanked.map(|(it, _)| it.story));
-    let has_everything =
-        !is_widened && matches!(&jobs[..], [(job, Request::AllDeadLetters)] if job.state == JobState::Done);
+    let has_everything = !is_widened
+        && matches!(&jobs[..], [(job, Request::AllDeadLetters, _)] if job.state == JobState::Done);
     for (story, expected) in &expected {
         if has_everything || redelivered.contains(story) {
             let actual = actual.get(story).copied().unwrap_or_default();
@@ -448,9 +465,24 @@ pub async fn check(
         }
     }
 
-    let moved: u64 = jobs.iter().map(|(job, _)| job.moved).sum();
+    let moved: u64 = jobs.iter().map(|(job, ..)| job.moved).sum();
     let further = (redelivered.len() as u64).saturating_sub(moved);
-    if let [(_, Request::Period(from, to))] = jobs[..]
+    if let [(job, _, Some(total))] = &jobs[..]
+        && !newsroom.script.lock().unwrap().is_disturbed
+    {
+        let received = redelivered.len() as u64;
+        assert_eq!(job.delivered(), received, "seed {seed}: {job:?}");
+        // On AWS, a preview can count a rejected kill and its archiving where the job sends one blank takedown.
+        let is_on_aws = newsroom.stores.capabilities.queue_url.is_some();
+        if !is_on_aws || blanked.is_empty() {
+            assert_eq!(
+                (total.messages, total.exact),
+                (received, true),
+                "seed {seed}: {job:?}"
+            );
+        }
+    }
+    if let [(_, Request::Period(from, to), _)] = jobs[..]
         && !newsroom.script.lock().unwrap().is_disturbed
         && blanked.is_empty()
     {
