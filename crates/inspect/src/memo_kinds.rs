@@ -41,7 +41,7 @@ impl Reader {
         let workspace = &story.workspace;
         let digest = u128::from_be_bytes(story.digest);
         Memo::new(
-            format!("story-index-4/{workspace}/{digest:x}/{begun_at}/{epoch}"),
+            format!("story-index-5/{workspace}/{digest:x}/{begun_at}/{epoch}"),
             lifetime,
         )
     }

@@ -1,8 +1,8 @@
 //! The part of `storybus stories show` that says what holds for the story now.
 
 use storybus_protocol::admin::{
-    EditorialDecision, OpenItem, OpenItemsGap, SnapshotStatus, StoryHolder, StoryStatus, WITHOUT_RETRY_NOTE,
-    bare_id,
+    EditorialDecision, OpenItem, OpenItemsGap, SnapshotStatus, StoryHolder, StoryStatus,
+    UNCOUNTED_DECISION_NOTE, WITHOUT_RETRY_NOTE, bare_id,
 };
 
 use super::names::Names;
@@ -63,6 +63,9 @@ pub(super) fn print_tables(status: &StoryStatus, producers: &Names) -> Result<()
         &head,
         status.decisions.iter().map(|it| decision_row(it, &status.open)),
     )?;
+    if status.open.iter().any(|item| item.uncounted_decision.is_some()) {
+        output::note(&format!("a decision was not counted. {UNCOUNTED_DECISION_NOTE}"));
+    }
     if !status.complete {
         let why = status
             .gap

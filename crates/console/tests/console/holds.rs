@@ -1,6 +1,5 @@
 //! A hold stays visible until it is cleared: in the list of stories, on the story's page, and in the API.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use serde_json::{Value, json};
@@ -10,7 +9,17 @@ use storybus_testkit::executor::run;
 
 use crate::world::{Room, World};
 
-const LINK: &str = "0199a1c4-7a2e-7b31-9c55-00000000000b";
+pub(crate) const LINK: &str = "0199a1c4-7a2e-7b31-9c55-00000000000b";
+
+pub(crate) fn warning(rule: &str, severity: &str, scope: &str, blocks: &[impl AsRef<str>]) -> Value {
+    let blocks = Vec::from_iter(blocks.iter().map(AsRef::as_ref));
+    json!({
+        "message_type": "skill.warning.raised", "warning_id": LINK, "skill_id": "s", "skill_version": "1.0.0",
+        "story_id": "desk", "scope": scope, "severity": severity, "rule_id": rule, "non_overridable": true,
+        "affected_fields": [], "detail": format!("Blocks {}.", blocks.first().unwrap_or(&"all")),
+        "blocks": blocks, "skill_warning_ref": "s",
+    })
+}
 
 /// One story, whose id is `desk`.
 struct Story {
@@ -41,14 +50,7 @@ impl Story {
     }
 
     fn warn(&self, severity: &str, scope: &str, blocks: &[impl AsRef<str>]) -> Value {
-        let blocks = Vec::from_iter(blocks.iter().map(AsRef::as_ref));
-        let payload = json!({
-            "message_type": "skill.warning.raised", "warning_id": LINK, "skill_id": "s", "skill_version": "1.0.0",
-            "story_id": "desk", "scope": scope, "severity": severity, "rule_id": "court", "non_overridable": true,
-            "affected_fields": [], "detail": format!("Blocks {}.", blocks.first().unwrap_or(&"all")),
-            "blocks": blocks, "skill_warning_ref": "s",
-        });
-        self.publish(payload, None)
+        self.publish(warning("court", severity, scope, blocks), None)
     }
 
     fn hold(&self, blocks: &[impl AsRef<str>]) -> Value {
@@ -169,14 +171,19 @@ fn a_hold_that_grows_a_hundred_times_ends_with_its_assets() {
 }
 
 #[test]
-fn a_lesser_warning_and_a_hold_replace_each_other_within_their_scope() {
+fn an_inform_ends_the_holds_of_its_scope_except_those_on_assets_and_a_flag_ends_none() {
     let story = Story::new();
     let elsewhere = story.warn("hold", "link:web", &["witness"]);
-    story.hold(&["witness"]);
-    story.hold(&["jury"]);
+    let of_clip = story.hold(&["witness"]);
+    story.hold(&["air:desk"]);
     story.warn("inform", "story:desk", &["jury"]);
-    assert_eq!(story.standing(), [elsewhere]);
+    assert_eq!(story.standing(), [of_clip.clone(), elsewhere]);
+    story.warn("flag", "link:web", &["judge"]);
+    assert_eq!(story.standing().len(), 2);
+    story.warn("inform", "link:web", &["jury"]);
+    assert_eq!(story.standing(), [of_clip]);
     story.hold(&["judge"]);
+    story.warn("hold", "link:web", &["judge"]);
     assert!(!story.present().contains("Blocks jury."));
 }
 
@@ -254,41 +261,32 @@ fn a_hold_that_blocks_too_much_is_cleared_only_by_its_scope() {
     assert!(story.standing().is_empty());
 }
 
-/// Draws holds, lesser warnings and clearances, and compares the bus with a plain list of what is held.
 #[test]
-fn any_sequence_leaves_exactly_the_uncleared_holds() {
-    for seed in 0..8 {
-        let story = Story::new();
-        let mut held: Vec<(&str, BTreeSet<&str>, BTreeSet<&str>, Value)> = Vec::new();
-        for step in 0..40 {
-            let [kind, scope, chosen, ..] = story_digest(&format!("{seed} {step}")).map(usize::from);
-            let (scope, assets) = (["story:desk", "link:web"][scope % 2], ["a", "b", "c"]);
-            match kind % 8 {
-                0 => {
-                    story.warn("flag", scope, &["a"]);
-                    held.retain(|hold| hold.0 != scope);
-                }
-                1..=4 => {
-                    let chosen = (0..3).filter(|n| ((1 + chosen % 7) >> n) & 1 == 1);
-                    let blocked = BTreeSet::from_iter(chosen.map(|n| assets[n]));
-                    let blocks = Vec::from_iter(blocked.iter().map(|id| format!("commit:{id}")));
-                    let id = story.warn("hold", scope, &blocks);
-                    held.retain(|hold| (hold.0, &hold.1) != (scope, &blocked));
-                    held.insert(0, (scope, blocked.clone(), blocked, id));
-                }
-                _ => {
-                    let asset = assets[chosen % 3];
-                    let answered = held.iter().find(|hold| hold.1.contains(asset));
-                    story.clear(asset, answered.map(|hold| &hold.3));
-                    held.retain_mut(|(_, _, left, _)| !(left.remove(asset) && left.is_empty()));
-                }
-            }
-            if step % 5 == 4 {
-                let expected = Vec::from_iter(held.iter().map(|hold| hold.3.clone()));
-                assert_eq!(story.standing(), expected, "seed {seed}, step {step}");
-            }
-        }
+fn a_decision_for_a_clip_that_two_rules_hold_must_name_its_hold() {
+    let story = Story::new();
+    let legal = story.hold(&["commit:witness"]);
+    let rights = story.publish(warning("music", "hold", "story:desk", &["witness"]), None);
+    story.clear("witness", None);
+    assert_eq!(story.standing().len(), 2);
+    let page = story.present();
+    assert_eq!(
+        page.matches("Not counted The decision about witness").count(),
+        2,
+        "{page}"
+    );
+    assert!(
+        page.contains(legal.as_str().unwrap()) && page.contains("A hold ends when"),
+        "{page}"
+    );
+
+    // The second decision names a hold that has ended.
+    for _ in 0..2 {
+        story.clear("witness", Some(&rights));
+        assert_eq!(story.standing(), std::slice::from_ref(&legal));
     }
+    story.clear("witness", None);
+    assert!(story.standing().is_empty());
+    assert!(!story.present().contains("Not counted"));
 }
 
 #[test]
@@ -298,7 +296,7 @@ fn an_index_of_the_earlier_rules_is_not_used() {
     let begun_at = ceil_millis(story.get("stories")["stories"][0]["begun_at"].as_str().unwrap());
     let digest = u128::from_be_bytes(story_digest("desk"));
     let key = format!(
-        "story-index-3/{}/{digest:x}/{}/0",
+        "story-index-4/{}/{digest:x}/{}/0",
         story.room.id,
         begun_at.unwrap()
     );

@@ -11,6 +11,7 @@ mod erasure;
 mod find;
 mod flow;
 mod forms;
+mod hold_endings;
 mod holds;
 mod interrupted;
 mod log;

@@ -3,7 +3,7 @@
 //! A publish writes nothing for this. A reader goes through the story's messages for a limited time,
 //! and saves its progress in a memo for the next one. The memo has positions and digests, never content.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use futures::future::try_join_all;
@@ -11,14 +11,15 @@ use serde::{Deserialize, Serialize};
 use storybus_core::domain::archived::{Archived, Head, Order, Position};
 use storybus_core::domain::kill_notice::is_head_of_erased;
 use storybus_core::domain::record::{StoryKey, story_digest};
-use storybus_core::domain::time::{Millis, ceil_millis};
+use storybus_core::domain::time::Millis;
 use storybus_core::ports::StoreError;
 use storybus_core::ports::archive::HeadQuery;
 use storybus_core::ports::stories::NamedStory;
 use storybus_json::{Document, Value};
+use storybus_protocol::admin::bare_id;
 use storybus_protocol::id::{CorrelationId, MessageId};
 
-use super::hold::{self, Effect, HoldDecision, UnclearedHold};
+use super::hold::{self, Effect, HoldEnding, UnclearedHold};
 use super::story_routes::IndexedRoutes;
 use crate::reader::Reader;
 
@@ -27,6 +28,7 @@ const BODIES_AT_ONCE: usize = 25;
 /// Keeps the memo well below the 400 kB of a DynamoDB item.
 const MAX_OPEN: usize = 1000;
 const MAX_DECISIONS: usize = 500;
+const MAX_HOLD_IDS: usize = 1000;
 const MAX_SNAPSHOTS: usize = 20;
 /// For all uncleared holds together. A hold that does not fit is cleared only by its scope.
 const MAX_BLOCKED: usize = 6000;
@@ -47,12 +49,15 @@ pub(super) struct OpenEntry {
     pub(super) is_hold: bool,
     ordinal: u64,
     pub(super) position: String,
-    /// Of a hold, until decisions have cleared it.
+    /// Of a hold, until it has ended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) uncleared: Option<UnclearedHold>,
     /// Of a hold: the position of the last decision that has counted for it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) counted: Option<String>,
+    /// Of a hold: the position of the last decision that has not counted, because it does not name the hold.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) uncounted: Option<String>,
 }
 
 impl OpenEntry {
@@ -87,6 +92,8 @@ pub(crate) struct StoryIndex {
     /// The key of a hold begins with the key that other warnings of its rule and scope have.
     pub(super) open: BTreeMap<String, OpenEntry>,
     pub(super) decisions: BTreeMap<String, DecisionEntry>,
+    /// The digests of the latest holds' message ids, each with the number of its hold, even if that has ended.
+    hold_ids: VecDeque<(u64, u64)>,
     /// Whether entries were dropped, because there were too many.
     pub(super) has_overflowed: bool,
     /// The oldest first.
@@ -117,6 +124,10 @@ fn subject_key(subject: &[Option<&str>]) -> String {
     format!("{:032x}", u128::from_be_bytes(digest))
 }
 
+fn id_digest(id: MessageId) -> u64 {
+    hold::short_digest(story_digest(&id.to_string()))
+}
+
 fn first_correlation(story: Option<&NamedStory>) -> Option<CorrelationId> {
     story?.story.state.correlation_id().parse().ok()
 }
@@ -137,37 +148,64 @@ impl StoryIndex {
         }
     }
 
+    /// The only place where a hold ends. `decision` is the message's position, if it is a decision.
+    fn end_holds(&mut self, ending: &HoldEnding, decision: Option<&String>) {
+        let cause = ending.cause.map(id_digest);
+        let named = self.hold_ids.iter().rfind(|(id, _)| Some(*id) == cause);
+        let mut entries = Vec::from_iter(self.open.values_mut().filter(|open| open.uncleared.is_some()));
+        let mut holds = Vec::from_iter(entries.iter_mut().filter_map(|open| open.uncleared.as_mut()));
+        let effects = ending.apply(&mut holds, named.map(|(_, number)| *number));
+        for (open, effect) in entries.into_iter().zip(effects) {
+            match effect {
+                Effect::None => {}
+                Effect::Ambiguous => open.uncounted = decision.cloned(),
+                Effect::Part | Effect::Ended => (open.counted, open.uncounted) = (decision.cloned(), None),
+            }
+            open.uncleared.take_if(|_| effect == Effect::Ended);
+        }
+    }
+
+    /// Reads a hold, and takes over from its earlier copy.
+    fn read_hold(
+        &mut self,
+        story: &StoryKey,
+        key: &str,
+        head: &Head,
+        envelope: Value<'_>,
+    ) -> Option<UnclearedHold> {
+        let earlier = self.open.remove(key).and_then(|open| open.uncleared);
+        let holds = self.open.values().filter_map(|open| open.uncleared.as_ref());
+        let room = MAX_BLOCKED.saturating_sub(holds.map(UnclearedHold::size).sum());
+        let mut hold = UnclearedHold::from_envelope(story, head, envelope, (self.messages, room))?;
+        if let Some(earlier) = &earlier {
+            hold.repeat(earlier);
+        }
+        if self.hold_ids.len() == MAX_HOLD_IDS {
+            self.hold_ids.pop_front();
+        }
+        self.hold_ids.push_back((id_digest(head.message_id), hold.number));
+        Some(hold)
+    }
+
     /// Systems publish with different delays, so the last decision is the one that was recorded last.
     fn add_decision(&mut self, story: &StoryKey, head: &Head, envelope: Value<'_>) -> Option<()> {
         let payload = envelope.get("payload")?;
         let (target, action) = (payload.get("target")?, payload.get("action")?.as_str()?);
-        let key = subject_key(&["kind", "id"].map(|name| target.get(name).and_then(Value::as_str)));
-        let recorded_at = payload
-            .get("recorded_at")
-            .and_then(Value::as_str)
-            .and_then(ceil_millis);
+        let text = |name| target.get(name).and_then(Value::as_str);
+        let key = subject_key(&[text("kind"), text("id").map(bare_id)]);
         let entry = DecisionEntry {
             restriction: match action {
                 "SUPPRESSED" => Some(EditorialRestriction::Suppressed),
                 "WITHHELD" => Some(EditorialRestriction::Withheld),
                 _ => None,
             },
-            // A time in the future would hide every later decision.
-            at: recorded_at.map_or(head.published_at, |at| head.published_at.min(Millis(at))),
+            at: hold::own_time(head, payload.get("recorded_at")),
             ordinal: self.messages,
             position: head.position.0.clone(),
         };
         let is_last = self.decisions.get(&key).is_none_or(|last| last.at <= entry.at);
-        let decision = HoldDecision::from_envelope(story, envelope, entry.at, is_last)?;
-        for open in self.open.values_mut() {
-            let effect = open
-                .uncleared
-                .as_mut()
-                .map_or(Effect::None, |hold| hold.apply(&decision));
-            if effect != Effect::None {
-                open.counted = Some(entry.position.clone());
-            }
-            open.uncleared.take_if(|_| effect == Effect::Cleared);
+        if let Some(ending) = HoldEnding::from_decision(story, envelope, entry.at, is_last) {
+            self.end_holds(&ending, Some(&entry.position));
         }
         if is_last {
             self.decisions.insert(key, entry);
@@ -195,26 +233,30 @@ impl StoryIndex {
         };
         let mut key = subject_key(&subject);
         let is_hold = matches!(state, "hold" | "BLOCKED");
+        let mut uncleared = None;
         if is_hold {
             // One rule can hold several things, with a warning for each.
             self.open.remove(&key);
             key += &subject_key(&Vec::from_iter(hold::blocks(payload).into_iter().map(Some)));
-            self.open.remove(&key);
+            uncleared = Some(self.read_hold(story, &key, &event.head, document.root())?);
         } else {
-            self.open.retain(|earlier, _| !earlier.starts_with(&key));
+            if let Some(ending) = HoldEnding::from_event(story, &event.head, document.root()) {
+                self.end_holds(&ending, None);
+            }
+            // The event replaces the earlier ones about its subject, except holds that still last.
+            self.open
+                .retain(|earlier, open| !earlier.starts_with(&key) || open.uncleared.is_some());
+            // A link has one state, and this event has not ended its block.
+            let is_link = event.head.attributes.message_type != WARNING;
+            if state == "CLEARED" || (is_link && self.open.keys().any(|earlier| earlier.starts_with(&key))) {
+                return Some(());
+            }
         }
-        if state == "CLEARED" {
-            return Some(());
-        }
-        let uncleared = is_hold.then(|| {
-            let holds = self.open.values().filter_map(|open| open.uncleared.as_ref());
-            let room = MAX_BLOCKED.saturating_sub(holds.map(UnclearedHold::size).sum());
-            UnclearedHold::from_envelope(&event.head, document.root(), payload, room)
-        });
         let entry = OpenEntry {
             is_hold,
             uncleared,
             counted: None,
+            uncounted: None,
             ordinal: self.messages,
             position: event.head.position.0.clone(),
         };

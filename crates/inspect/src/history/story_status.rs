@@ -161,6 +161,9 @@ impl Reader {
             None if entry.is_hold => None,
             None => decisions.iter().find(names_it).cloned(),
         };
+        if let Some(position) = &entry.uncounted {
+            item.uncounted_decision = self.read_decision(workspace, position).await?;
+        }
         Ok(item)
     }
 }

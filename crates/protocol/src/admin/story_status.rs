@@ -173,6 +173,9 @@ pub struct OpenItem {
     /// cleared. Of another warning or link, the last decision that names it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub decision: Option<EditorialDecision>,
+    /// Of a hold, a decision that has not counted for it: several rules hold its target, and it names no hold.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub uncounted_decision: Option<EditorialDecision>,
     /// The skill of a warning, the destination of a link, the assignee of a gate, or who raised a flag.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub party: Option<String>,
@@ -184,6 +187,10 @@ pub struct OpenItem {
     #[cfg_attr(feature = "schema", schemars(with = "Option<Millis>"))]
     pub published_at: Option<Millis>,
 }
+
+/// Why an [uncounted decision](OpenItem::uncounted_decision) has not counted, and what would.
+pub const UNCOUNTED_DECISION_NOTE: &str =
+    "Several rules hold the same thing, so a decision must name its hold in causation_id.";
 
 /// The kind of an open item.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]

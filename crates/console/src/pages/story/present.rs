@@ -4,7 +4,9 @@ use std::collections::HashSet;
 
 use serde_json::Value;
 use storybus_core::domain::time::Millis;
-use storybus_protocol::admin::{OpenItem, OpenItemsGap, OpenKind, StoryStatus, bare_id};
+use storybus_protocol::admin::{
+    OpenItem, OpenItemsGap, OpenKind, StoryStatus, UNCOUNTED_DECISION_NOTE, bare_id,
+};
 
 use super::decisions::AuditDecision;
 use super::events::Cast;
@@ -17,6 +19,8 @@ const MOST: usize = 50;
 const NAMED: usize = 3;
 /// The badge of an asset that is blocked.
 const HELD: &str = "Held";
+const HOW_A_HOLD_ENDS: &str = "A hold ends when later decisions clear what it blocks. A blocked link also ends when its \
+    gate changes or it is withdrawn. A flag, an older message, or a gate that a snapshot approves ends no hold.";
 
 /// An asset, a gate or a warning.
 pub(super) struct Item {
@@ -31,6 +35,8 @@ pub(super) struct Items {
     pub(super) total: usize,
     /// Why the list may be incomplete.
     pub(super) caveat: Option<&'static str>,
+    /// What would end the holds among them.
+    pub(super) advice: Option<&'static str>,
 }
 
 impl Items {
@@ -40,6 +46,7 @@ impl Items {
             total: shown.len() + items.count(),
             shown,
             caveat: None,
+            advice: None,
         }
     }
 }
@@ -61,42 +68,28 @@ fn prefixed(noun: &str, term: &str) -> (String, &'static str) {
     )
 }
 
-/// What the bus says is blocked.
-struct Blocked<'a> {
-    /// The assets, also those of a blocked link or telling.
-    assets: HashSet<&'a str>,
-    /// Whether the whole story is, or more than the bus has named.
-    may_be_all: bool,
-}
-
-impl<'a> Blocked<'a> {
-    fn of(story_id: &str, status: &'a StoryStatus, cast: &'a Cast<'a>) -> Self {
-        let ids = || status.open.iter().flat_map(|item| &item.blocks);
-        Self {
-            assets: ids().flat_map(|id| cast.lineage(id)).map(bare_id).collect(),
-            may_be_all: ids().any(|id| is_story(id, story_id))
-                || status.open.iter().any(|item| item.blocks_more),
-        }
-    }
+/// The assets that the bus says are blocked, also those of a blocked link or telling.
+fn blocked_assets<'a>(status: &'a StoryStatus, cast: &'a Cast<'a>) -> HashSet<&'a str> {
+    let ids = status.open.iter().flat_map(|item| &item.blocks);
+    ids.flat_map(|id| cast.lineage(id)).map(bare_id).collect()
 }
 
 fn is_story(id: &str, story_id: &str) -> bool {
     id == "story" || id == story_id || id.strip_prefix("story:") == Some(story_id)
 }
 
-fn asset(asset: &Value, decisions: &[AuditDecision], blocked: &Blocked<'_>, cast: &Cast<'_>) -> Item {
+fn asset(asset: &Value, decisions: &[AuditDecision], blocked: &HashSet<&str>, cast: &Cast<'_>) -> Item {
     let at = |pointer| text_at(asset, pointer);
     let id = at("/asset_id");
-    let is_held = id.is_some_and(|id| blocked.assets.contains(bare_id(id)));
+    let is_held = id.is_some_and(|id| blocked.contains(bare_id(id)));
     let own = decisions
         .iter()
         .filter(|it| id.is_some_and(|id| it.concerns(id, cast)))
         .cloned();
     let decisions = Vec::from_iter(own.map(|it| if is_held { it.beside_hold() } else { it }));
-    let is_restricted = is_held || blocked.may_be_all || decisions.iter().any(|it| it.restricts);
-    // Green would read as a clearance.
+    // The status is the producer's word, and green would read as a clearance.
     let status = at("/status").map(|status| match badge(status) {
-        (word, "good") if is_restricted => (word, "plain"),
+        (word, "good") => (word, "plain"),
         other => other,
     });
     let unless = |pointer, noun, fine| at(pointer).filter(|it| *it != fine).map(|it| prefixed(noun, it));
@@ -183,6 +176,16 @@ fn open_item(item: &OpenItem, story_id: &str, cast: &Cast<'_>, time: impl Fn(Mil
         },
         false => decision,
     });
+    let uncounted = item.uncounted_decision.as_ref();
+    let uncounted = uncounted
+        .and_then(|it| AuditDecision::of(it, cast))
+        .map(|it| AuditDecision {
+            badge: ("Not counted".to_owned(), "warn"),
+            scope: Some(format!("The decision about {}", cast.asset_of(&it.lineage[0]))),
+            ..it
+        });
+    let to_name = item.message_id.filter(|_| uncounted.is_some());
+    let to_name = to_name.map(|id| format!("{UNCOUNTED_DECISION_NOTE} This one is {id}"));
     Item {
         name,
         badges: state
@@ -190,8 +193,8 @@ fn open_item(item: &OpenItem, story_id: &str, cast: &Cast<'_>, time: impl Fn(Mil
             .into_iter()
             .chain(cleared)
             .collect(),
-        note: Vec::from_iter(holds.into_iter().chain(note)).join(" · "),
-        decisions: Vec::from_iter(decision),
+        note: Vec::from_iter(holds.into_iter().chain(note).chain(to_name)).join(" · "),
+        decisions: Vec::from_iter(decision.into_iter().chain(uncounted)),
     }
 }
 
@@ -221,7 +224,7 @@ impl Present {
             open.into_iter()
                 .map(|item| open_item(item, story_id, cast, &time)),
         );
-        let blocked = Blocked::of(story_id, status, cast);
+        let blocked = blocked_assets(status, cast);
         let mut assets = Vec::from_iter(
             entries(snapshot, "assets")
                 .iter()
@@ -262,6 +265,11 @@ impl Present {
             other_decisions,
             open: Items {
                 total: open.total + status.more_open,
+                advice: status
+                    .open
+                    .iter()
+                    .any(|item| item.stands)
+                    .then_some(HOW_A_HOLD_ENDS),
                 caveat: no_snapshot.or(status.gap.map(OpenItemsGap::explanation)),
                 ..open
             },
