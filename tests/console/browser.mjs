@@ -8,7 +8,9 @@ export const require = createRequire(import.meta.url);
 export function launch() {
   const names = "MAP newsroom.test 127.0.0.1, MAP localhost 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1";
   const args = [`--host-resolver-rules=${names}`, "--no-proxy-server", "--disable-gpu"];
-  return require("playwright-core").chromium.launch({ executablePath: process.env.CHROMIUM, args });
+  // People have the back/forward cache, which shows a form again with its old hidden fields.
+  const ignoreDefaultArgs = ["--disable-back-forward-cache"];
+  return require("playwright-core").chromium.launch({ executablePath: process.env.CHROMIUM, args, ignoreDefaultArgs });
 }
 
 export class Person {
@@ -54,6 +56,11 @@ export class Person {
       await this.page.keyboard.press("Tab");
     }
     await Promise.all([this.page.waitForEvent("load"), this.keyboard ? this.page.keyboard.press("Enter") : control.click()]);
+  }
+
+  /** A page from the back/forward cache has no `load` event. */
+  async back() {
+    await this.page.goBack({ waitUntil: "commit" });
   }
 
   async sees(text) {

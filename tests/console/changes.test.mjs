@@ -21,13 +21,39 @@ for (const [way, javaScriptEnabled] of [["with", true], ["without", false]]) {
     await ann.use("Save");
     await room.manage(path, { max_receives: 9 }, "PATCH");
 
-    await ann.page.goBack();
+    await ann.back();
     await ann.page.getByLabel("Visibility timeout in seconds").fill("90");
     await ann.use("Save");
     const { max_receives, visibility_seconds } = await room.manage(path);
     assert.deepEqual([max_receives, visibility_seconds], [9, 90]);
   });
 }
+
+test("after Back, a role that looks unedited is not called saved", async (t) => {
+  const { client_id: id } = await bus.manage("operators", { name: "Cleo", role: "viewer" });
+  const ann = await admin(t, `${bus.console}operator-form?id=${id}`);
+  await ann.page.getByLabel("Role", { exact: true }).selectOption("admin");
+  await ann.use("Save");
+  await ann.back();
+  await ann.page.getByLabel("Role", { exact: true }).selectOption("viewer");
+  await ann.use("Save");
+  // The browser decides whether it loads the form again or takes it from its cache.
+  if (await ann.page.getByRole("alert").count()) await ann.use("Save");
+  await ann.sees("Saved.");
+  assert.equal((await bus.manage(`operators/${id}`)).role, "viewer");
+});
+
+test("after Back, Pause pauses again", async (t) => {
+  const room = await Newsroom.open(bus, "paused twice");
+  const path = `consumers/${room.web.client_id}`;
+  const ann = await admin(t, room.page("pause", { id: room.web.client_id }));
+  await ann.use(/^Pause/);
+  await room.manage(path, { paused: false }, "PATCH");
+  await ann.back();
+  await ann.use(/^Pause/);
+  await ann.sees("Paused.");
+  assert.equal((await room.manage(path)).paused, true);
+});
 
 test("the second of two admins is asked, and sees no header's value", async (t) => {
   const room = await Newsroom.open(bus, "two admins");

@@ -1,7 +1,8 @@
 //! Forms and confirmations. A refused form comes back as it was sent, with each error at its field.
 //!
 //! A form that changes settings writes only the fields that were edited. Next to each field it has
-//! a hidden fingerprint of the value that it showed.
+//! a hidden fingerprint of the value that it showed. After Back, a browser may show such a form from
+//! its cache, so a field that looks unedited may differ from the stored value.
 
 use std::fmt::Display;
 use storybus_core::ops::admin::changed_meanwhile;
@@ -12,7 +13,7 @@ use storybus_protocol::{Source, Violation, rule};
 
 use crate::digest::{digest, token};
 use crate::link::{Link, Params};
-use crate::reply::{Answer, Content, Page, page};
+use crate::reply::{Answer, Content, Page, Reply, page};
 use crate::request::Request;
 use crate::text;
 
@@ -89,19 +90,32 @@ impl Field {
         is_sent && seen != Some(&self.fingerprint(&sent))
     }
 
-    /// The fault of a field that two people changed in different ways.
-    fn conflict(&self, form: &Params) -> Option<Violation> {
-        let is_overtaken =
-            self.shown(form)? != self.stored && self.fingerprint(&form.all(self.name)) != self.stored;
-        (is_overtaken && self.is_edited(form)).then(|| {
-            let change = match self.stored.contains('.') {
-                true => "it".to_owned(),
-                false => format!("it to “{}”", text::cut(&self.values.join(", "), 200)),
-            };
-            let why =
-                format!("someone changed {change} while this form was open. Save again to replace that");
-            Violation::new(Source::Policy, rule::REQUEST_INVALID, why).at(format!("/{}", self.name))
-        })
+    /// Whether it was sent as it was shown, and the stored value has changed since.
+    fn is_stale(&self, form: &Params) -> bool {
+        let seen = self.shown(form).and_then(|shown| shown.split('.').next());
+        !self.is_edited(form) && seen.is_some() && seen != self.stored.split('.').next()
+    }
+
+    /// Whether two people changed it in different ways.
+    fn is_in_conflict(&self, form: &Params) -> bool {
+        self.is_edited(form)
+            && self.shown(form).is_some_and(|shown| shown != self.stored)
+            && self.fingerprint(&form.all(self.name)) != self.stored
+    }
+
+    /// Whether its stored value has secrets that the form does not show.
+    fn has_unseen_part(&self) -> bool {
+        self.stored.contains('.')
+    }
+
+    /// Asks whether the sent value shall replace the stored one.
+    fn question(&self) -> Violation {
+        let change = match self.has_unseen_part() {
+            true => "it".to_owned(),
+            false => format!("it to “{}”", text::cut(&self.values.join(", "), 200)),
+        };
+        let why = format!("someone changed {change} while this form was open. Save again to replace that");
+        Violation::new(Source::Policy, rule::REQUEST_INVALID, why).at(format!("/{}", self.name))
     }
 
     pub(crate) fn text(name: &'static str, label: &str, value: Option<&str>) -> Self {
@@ -200,6 +214,8 @@ pub(crate) struct Form {
     pub(crate) fields: Vec<Field>,
     /// Whether the fields show stored values, of which only the edited ones are written.
     pub(crate) is_change: bool,
+    /// Whether it only sets a state, so that a repetition may act again.
+    is_repeatable: bool,
     /// Tells a repetition of this form from another one.
     once: String,
     /// Empty if the form has only its alternative.
@@ -227,6 +243,7 @@ impl Form {
             hidden: Params::default(),
             fields: Vec::new(),
             is_change: false,
+            is_repeatable: false,
             once: token(&request.bus),
             button: button.into(),
             alternative: None,
@@ -253,6 +270,14 @@ impl Form {
         }
     }
 
+    /// For a form that only sets a state. A form that changes settings is repeatable anyway.
+    pub(crate) fn repeatable(self) -> Self {
+        Self {
+            is_repeatable: true,
+            ..self
+        }
+    }
+
     pub(crate) fn edits(&self, request: &Request) -> Edits {
         let sent = |field: &Field| {
             let (is_edited, sent) = (field.is_edited(&request.form), request.form.all(field.name));
@@ -270,27 +295,46 @@ impl Form {
         if !request.is_post {
             return self.show();
         }
-        let conflicts: Vec<_> = self
-            .fields
-            .iter()
-            .filter_map(|field| field.conflict(&request.form))
-            .collect();
-        let written = match conflicts.is_empty() {
+        let form = &request.form;
+        // Without an edit, the person can only have meant the values that the form showed.
+        let has_edit = self.fields.iter().any(|field| field.is_edited(form));
+        let is_meant = |field: &Field| field.is_edited(form) || (!has_edit && field.is_stale(form));
+        let asked =
+            (self.fields.iter()).filter(|it| it.is_in_conflict(form) || (!has_edit && it.is_stale(form)));
+        let questions = Vec::from_iter(asked.map(Field::question));
+        let written = match questions.is_empty() {
             true => write.await,
-            false => Err(Refusal::of(RefusalKind::Conflict, conflicts)),
+            false => Err(Refusal::of(RefusalKind::Conflict, questions)),
         };
-        written.or_else(|refusal| {
-            if refusal == changed_meanwhile() {
-                return Err(refusal);
+        match written {
+            Ok(content) => Ok(self.after_write(form, content)),
+            Err(refusal) if refusal == changed_meanwhile() => Err(refusal),
+            Err(refusal) => {
+                for field in self.fields.iter_mut().filter(|field| is_meant(field)) {
+                    field.values = form.all(field.name);
+                }
+                self.refused(&refusal)
             }
-            for field in self
-                .fields
-                .iter_mut()
-                .filter(|field| field.is_edited(&request.form))
-            {
-                field.values = request.form.all(field.name);
-            }
-            self.refused(&refusal)
+        }
+    }
+
+    /// Adds to the answer of a write which fields have kept another value, and whether it may be repeated.
+    fn after_write(&self, form: &Params, content: Content) -> Content {
+        let stale = self.fields.iter().filter(|field| field.is_stale(form));
+        let kept = Vec::from_iter(stale.map(|field| field.name)).join(",");
+        let mut reply = match content {
+            Content::Reply(reply) => reply,
+            Content::Page(page) => return Content::Page(Page { kept, ..page }),
+        };
+        if let Some(next) = reply.location().map(Link::parse).filter(|_| !kept.is_empty()) {
+            reply = Reply::redirect(next.with("kept", kept));
+        }
+        // A second write of a secret could not be told from another person's change.
+        let writes_secret =
+            (self.fields.iter()).any(|field| field.has_unseen_part() && field.is_edited(form));
+        Content::Reply(match (self.is_repeatable || self.is_change) && !writes_secret {
+            true => reply.repeatable(),
+            false => reply,
         })
     }
 

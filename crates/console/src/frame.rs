@@ -15,6 +15,10 @@ struct Document<'a> {
     page: &'a Page,
     header: Option<String>,
     notice: Option<String>,
+    /// The settings in which a save has kept another value.
+    kept: Vec<&'static str>,
+    /// Whether the form before this page has not acted, because it was sent before.
+    is_repeated: bool,
 }
 
 #[derive(Template)]
@@ -135,12 +139,43 @@ fn notice(v: &Visit) -> Option<String> {
     })
 }
 
+/// The settings behind the names of some fields. These are fixed texts too.
+fn kept_settings(fields: &str) -> Vec<&'static str> {
+    let mut settings = Vec::from_iter(fields.split_terminator(',').map(|field| match field {
+        "name" => "the name",
+        "disabled" => "the access",
+        "role" => "the role",
+        "tenants" => "the workspaces",
+        "role_arn" | "reader_role_arn" => "the AWS role",
+        "system_ids" => "the system ids",
+        "message_types" | "strict" => "the message types",
+        "per_second" | "burst" => "the rate limit",
+        "sources" => "the source systems",
+        "topic_prefixes" => "the topic prefixes",
+        "max_receives" => "the receives before a dead letter",
+        "visibility_seconds" => "the visibility timeout",
+        "no_self_service" => "its own replays and redrives",
+        "registrations" => "the skill registrations",
+        "push_url" => "the push endpoint",
+        "push_headers" => "the push headers",
+        "push_concurrency" => "the pushes at a time",
+        "push_trust" => "the trusted certificates",
+        "snapshot_days" => "the days to keep a last snapshot",
+        "enforce_story_owner" => "the rule for owners",
+        _ => "another setting",
+    }));
+    settings.dedup();
+    settings
+}
+
 /// A page for a person who is signed in.
 pub(crate) fn around(v: &Visit, section: &str, page: Page) -> Reply {
     document(&Document {
         page: &page,
         header: Some(Header { v, section }.to_string()),
         notice: notice(v),
+        kept: kept_settings(v.query.get("kept").unwrap_or(&page.kept)),
+        is_repeated: v.query.get("repeated").is_some(),
     })
 }
 
@@ -150,6 +185,8 @@ pub(crate) fn bare(page: Page) -> Reply {
         page: &page,
         header: None,
         notice: None,
+        kept: Vec::new(),
+        is_repeated: false,
     })
 }
 

@@ -41,6 +41,8 @@ pub(crate) struct Page {
     pub(crate) lead: &'static str,
     /// Trouble, for the title of the browser's tab.
     pub(crate) alert: Option<String>,
+    /// After a save: the fields that have kept another value, with commas between their names.
+    pub(crate) kept: String,
     pub(crate) html: String,
 }
 
@@ -51,6 +53,7 @@ impl Page {
             title: title.into(),
             lead: "",
             alert: None,
+            kept: String::new(),
             html: template.to_string(),
         }
     }
@@ -76,6 +79,10 @@ pub(crate) fn download(name: &str, body: impl Into<Bytes>) -> Answer {
         format!("attachment; filename=\"{name}.json\""),
     )))
 }
+
+/// Marks the answer to a form that may act again.
+#[derive(Clone)]
+struct Repeatable;
 
 /// A complete response.
 pub(crate) struct Reply(Response<Bytes>);
@@ -105,6 +112,16 @@ impl Reply {
     /// Where a redirect leads.
     pub(crate) fn location(&self) -> Option<&str> {
         self.0.headers().get(LOCATION)?.to_str().ok()
+    }
+
+    /// Lets a repetition of its form act again.
+    pub(crate) fn repeatable(mut self) -> Self {
+        self.0.extensions_mut().insert(Repeatable);
+        self
+    }
+
+    pub(crate) fn is_repeatable(&self) -> bool {
+        self.0.extensions().get::<Repeatable>().is_some()
     }
 
     /// Adds what the host logs.

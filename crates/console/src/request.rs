@@ -120,6 +120,8 @@ impl Request {
         Link::of(&self.page, self.query.clone())
             .with("done", "")
             .with("count", "")
+            .with("kept", "")
+            .with("repeated", "")
     }
 
     /// Scripts can set neither header. Older browsers, and all on plain HTTP, send only `Origin`.

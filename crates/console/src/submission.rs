@@ -1,12 +1,14 @@
 //! A form that a browser sends twice acts once: after a double click, a reload or a lost answer.
 //!
 //! Every form that writes has a hidden random field `once`. Its first request claims it in the store,
-//! and a repetition gets that request's result.
+//! and a repetition gets that request's result, with a note that it was sent already. A form that only
+//! sets a state gives up its claim when it has succeeded, because the state may change again.
 
 use http::StatusCode;
 use storybus_core::ops::submission::Submission;
 
 use crate::digest::digest;
+use crate::link::Link;
 use crate::reply::{Answer, Content, Page, redirect};
 use crate::visit::Visit;
 
@@ -32,7 +34,9 @@ pub(crate) async fn once(v: &Visit, handler: impl Future<Output = Answer>) -> An
                 "It was done once. Its answer is not kept: if that had a new secret and you did not see it, delete that secret and create another.",
             );
         }
-        Submission::Done(result) if result != FAILED => return redirect(result),
+        Submission::Done(result) if result != FAILED => {
+            return redirect(Link::parse(&result).with("repeated", "yes"));
+        }
         Submission::Done(_) | Submission::Unknown => {
             return repeated(
                 v,
@@ -46,8 +50,9 @@ pub(crate) async fn once(v: &Visit, handler: impl Future<Output = Answer>) -> An
         Ok(Content::Page(page)) => (page.status, None),
         Err(refusal) => (storybus_api::status(refusal.kind), None),
     };
+    let is_repeatable = matches!(&answer, Ok(Content::Reply(reply)) if reply.is_repeatable());
     let result = match status {
-        status if status.is_client_error() => None,
+        status if status.is_client_error() || is_repeatable => None,
         status if status.is_server_error() => Some(FAILED),
         _ => Some(location.unwrap_or(SHOWN)),
     };

@@ -104,14 +104,14 @@ pub(crate) async fn pause(v: &Visit) -> Answer {
         false => "It gets no messages until you resume it. Messages wait for up to 14 days.",
     };
     let form = confirmation(v, "Pause").await?.says(effect);
-    form.handle(v, set_paused(v, true, "paused")).await
+    form.repeatable().handle(v, set_paused(v, true, "paused")).await
 }
 
 pub(crate) async fn resume(v: &Visit) -> Answer {
     let form = confirmation(v, "Resume")
         .await?
         .says("It receives the waiting messages, each story in order.");
-    form.handle(v, set_paused(v, false, "resumed")).await
+    form.repeatable().handle(v, set_paused(v, false, "resumed")).await
 }
 
 /// Resuming a consumer also ends the back-offs of its endpoint.
@@ -134,7 +134,7 @@ pub(crate) async fn enable(v: &Visit) -> Answer {
     let form = confirmation(v, "Enable")
         .await?
         .says("It can log in again, and receives the waiting messages unless it is paused.");
-    form.handle(v, write).await
+    form.repeatable().handle(v, write).await
 }
 
 pub(crate) async fn purge(v: &Visit) -> Answer {

@@ -121,7 +121,11 @@ fn a_form_that_is_sent_twice_acts_once() {
             "{page}: {}",
             second.text()
         );
-        assert_eq!(second.header("location"), first.header("location"), "{page}");
+        if status == 303 {
+            let next = second.header("location");
+            assert!(next.starts_with(first.header("location")), "{page}");
+            world.get(&cookie, next).says("This form was sent already");
+        }
     }
 }
 
@@ -133,15 +137,65 @@ fn a_form_whose_first_request_never_ends_does_not_act_again() {
 }
 
 #[test]
-fn a_repeated_form_does_not_undo_a_later_change() {
+fn a_form_that_sets_a_state_sets_it_again() {
     let world = World::new();
     let (room, cookie) = (world.room("news"), world.sign_in(&world.admin));
     let path = format!("tenants/{}/consumers/{}", room.id, room.consumer.id);
-    let resume = world.get(&cookie, &room.page("resume"));
-    world.submit(&cookie, &resume, &[]);
-    world.manage("PATCH", &path, json!({"paused": true}));
-    world.submit(&cookie, &resume, &[]);
-    assert_eq!(world.manage("GET", &path, Value::Null)["paused"], true);
+    for (page, member, value) in [
+        ("pause", "paused", true),
+        ("resume", "paused", false),
+        ("enable", "disabled", false),
+    ] {
+        let cached = world.get(&cookie, &room.page(page));
+        for _ in 0..2 {
+            world.manage("PATCH", &path, json!({member: !value}));
+            let answer = world.submit(&cookie, &cached, &[]);
+            assert!(
+                !world
+                    .get(&cookie, answer.header("location"))
+                    .text()
+                    .contains("sent already")
+            );
+            assert_eq!(
+                world.manage("GET", &path, Value::Null)[member] == true,
+                value,
+                "{page}"
+            );
+        }
+    }
+}
+
+#[test]
+fn a_form_from_the_cache_asks_or_names_the_fields_that_keep_another_value() {
+    let world = World::new();
+    let cookie = world.sign_in(&world.admin);
+    let id = world
+        .create("operators", json!({"name": "Cleo", "role": "viewer"}))
+        .id;
+    let role = || world.manage("GET", &format!("operators/{id}"), Value::Null)["role"].take();
+    let cached = world.get(&cookie, &format!("operator-form?id={id}"));
+    let result = |typed| {
+        let answer = world.submit(&cookie, &cached, typed);
+        world.get(&cookie, answer.header("location"))
+    };
+    // A double click.
+    for _ in 0..2 {
+        assert!(
+            !result(&[("role", "admin")])
+                .says("Saved.")
+                .text()
+                .contains("kept")
+        );
+    }
+    result(&[("name", "Chloe")])
+        .says("Saved.")
+        .says("were changed after your form was opened, and have kept that value: the role.");
+
+    let asked = world.submit(&cookie, &cached, &[]);
+    asked.says("Role: someone changed it to “admin”");
+    assert_eq!(role(), "admin");
+    assert_eq!(world.submit(&cookie, &asked, &[]).status, 303);
+    assert_eq!(role(), "viewer");
 }
 
 #[test]

@@ -45,7 +45,7 @@ impl Bus {
         Ok(Submission::Unknown)
     }
 
-    /// Keeps the result, which is not empty. `None` says that nothing was done, so a repetition acts.
+    /// Keeps the result, which is not empty. With `None`, a repetition acts.
     pub async fn submission_end(&self, key: &str, result: Option<&str>) {
         let memos = &*self.ports.memos;
         let memo = Memo::form_result(key);
