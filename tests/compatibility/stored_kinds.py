@@ -23,6 +23,7 @@ LEFT_OUT = {
     "table takedown": "new since 0.15.0",
     "memo takedown-round/bus": "exists only while a round is too short for all open takedowns",
     "memo story-index-5/{workspace}/{digest:x}/{begun_at}/{epoch}": "new since 0.15.0",
+    "memo restricted-stories/{workspace}": "new since 0.15.0",
     "table damaged_message": "only `repair` fills it, from a damaged database",
     "memo expired-dead-letters/{consumer}": "a number that is shown for one day",
     "memo job-start/{consumer}": "a lock for the time of one request",

@@ -14,7 +14,7 @@ use storybus_core::ports::activity::ACTIVITY_RETENTION;
 use storybus_protocol::id::{ConnectionId, WorkspaceId};
 
 use crate::health::Traffic;
-use crate::history::StoryIndex;
+use crate::history::{RestrictedStories, StoryIndex};
 use crate::reader::Reader;
 
 impl Reader {
@@ -28,6 +28,14 @@ impl Reader {
     /// queue's chart begins again.
     pub(crate) fn queue_depths_memo(consumer: &ConnectionId) -> Memo<Vec<(i64, u64)>> {
         Memo::new(format!("depth/{consumer}"), Duration::from_hours(30 * 24))
+    }
+
+    /// It lasts as long as the archive. Without it, the next list of holds reads the archive from its start.
+    pub(crate) fn restricted_stories_memo(
+        workspace: &WorkspaceId,
+        lifetime: Duration,
+    ) -> Memo<RestrictedStories> {
+        Memo::new(format!("restricted-stories/{workspace}"), lifetime)
     }
 
     /// It lasts as long as the archive, or an hour if the archive lags. Without it, the story's page reads

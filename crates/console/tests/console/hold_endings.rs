@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use storybus_testkit::SeededRandom;
 use storybus_testkit::simulation::by_length;
 
-use crate::holds::{LINK, warning};
+use crate::holds::{LINK, gate, warning};
 use crate::world::World;
 
 /// The ages of messages in minutes. Only the first two are within the tolerance for clocks.
@@ -93,13 +93,6 @@ impl Model {
             }
         });
     }
-}
-
-fn gate(status: &str) -> Value {
-    json!({
-        "message_type": "link.gate_changed", "link_id": LINK, "asset_id": "cam", "destination_id": "six",
-        "compliance_gate_status": status,
-    })
 }
 
 /// Returns how many steps have ended a hold.

@@ -21,6 +21,13 @@ pub(crate) fn warning(rule: &str, severity: &str, scope: &str, blocks: &[impl As
     })
 }
 
+pub(crate) fn gate(status: &str) -> Value {
+    json!({
+        "message_type": "link.gate_changed", "link_id": LINK, "asset_id": "cam", "destination_id": "six",
+        "compliance_gate_status": status,
+    })
+}
+
 /// One story, whose id is `desk`.
 struct Story {
     world: World,
@@ -308,6 +315,54 @@ fn an_index_of_the_earlier_rules_is_not_used() {
     let expires_at = ports.clock.now().plus(Duration::from_secs(60));
     run(ports.memos.put(&[key], &without_hold.to_string(), expires_at)).unwrap();
     assert_eq!(story.standing(), [hold]);
+}
+
+#[test]
+fn the_list_of_holds_passes_over_the_stories_that_have_had_none() {
+    let story = Story::new();
+    let Story { world, room, .. } = &story;
+    let begin = |number: u64| {
+        let mut other = world.snapshot(room, "Other");
+        other["payload"]["story_id"] = json!(format!("other-{number}"));
+        other["correlation_id"] = json!(format!("0199a1c4-7a2e-7b31-9c66-{number:012}"));
+        assert_eq!(world.publish(room, other)["accepted"], true);
+    };
+    let list = |query: &str| {
+        let mut page = story.get(&format!("stories?mark=hold{query}"));
+        let ids = page["stories"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .map(|it| it["story_id"].clone());
+        (json!(Vec::from_iter(ids)), page["next"].take())
+    };
+    story.hold(&["witness"]);
+    // More than one page would look at.
+    (0..1100).for_each(begin);
+    assert_eq!(list(""), (json!(["desk"]), Value::Null));
+
+    // A link names no story, and may come before its first snapshot.
+    world.wait(1);
+    let mut link = world.snapshot(room, "");
+    link["correlation_id"] = json!("0199a1c4-7a2e-7b31-9c66-000000002000");
+    (link["message_type"], link["payload"]) = (json!("link.gate_changed"), gate("BLOCKED"));
+    world.publish(room, link);
+    assert_eq!(list("").0, json!(["desk"]));
+    begin(2000);
+    let (first, next) = list("&limit=1");
+    assert_eq!(first, json!(["other-2000"]));
+    assert_eq!(
+        list(&format!("&after={}", next.as_str().unwrap())).0,
+        json!(["desk"])
+    );
+}
+
+#[test]
+fn the_list_finds_the_blocked_link_of_a_story_whose_snapshots_have_left_the_archive() {
+    let story = Story::new();
+    story.world.wait(31 * 86_400);
+    story.publish(gate("BLOCKED"), None);
+    assert_eq!(story.get("stories?mark=hold")["stories"][0]["story_id"], "desk");
 }
 
 #[test]

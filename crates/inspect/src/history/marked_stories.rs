@@ -1,14 +1,15 @@
 //! The stories of a workspace that have one mark.
 //!
-//! The bus keeps a list of the refused snapshots. For any other mark it looks at story after story, so a
-//! page may be short and still have a `next`. An interruption shows in the ledger, so that search reads no
-//! story's messages until it has found one, and never runs out of time for a story.
+//! The bus keeps lists of the refused snapshots, the open takedowns, and the stories that have had a hold or
+//! another restriction. For any other mark it looks at story after story. A page may be short and still have a
+//! `next`. An interruption shows in the ledger, so that search reads no story's messages until it has found one,
+//! and never runs out of time for a story.
 
 use std::time::Duration;
 
 use futures::future::try_join_all;
 use storybus_core::domain::connection::Workspace;
-use storybus_core::domain::record::story_digest;
+use storybus_core::domain::record::{StoryKey, story_digest};
 use storybus_core::domain::refusal::{Refusal, RefusalKind};
 use storybus_core::domain::time::Millis;
 use storybus_core::ops::admin::{Page, not_a_place};
@@ -22,6 +23,7 @@ use storybus_protocol::admin::{RefusedSnapshot, StoryTrouble};
 
 use super::StoryDetail;
 use super::changed_stories::{ChangedStory, StoryFilter};
+use super::restricted_stories::RestrictionSearch;
 use super::stories::TitledStory;
 use crate::health::RefusedStoryScope;
 use crate::reader::Reader;
@@ -32,6 +34,9 @@ const AT_ONCE: usize = 25;
 const CHECKED: usize = 1000;
 const HEADS_CHECKED: usize = 100_000;
 const TIME: Duration = Duration::from_secs(1);
+
+/// Begins each `next` of a list that starts from the restricted stories.
+const RESTRICTED: &str = "restricted-";
 
 /// A story with all its marks.
 #[derive(Debug, Clone, PartialEq)]
@@ -74,8 +79,8 @@ fn place(text: &str) -> Result<(Millis, u128), Refusal> {
 }
 
 impl Reader {
-    /// Up to `limit` stories with a mark, after the place `after`. Refused ones come by their refusal, and
-    /// others by their beginning, the newest first. The mark `Refused` includes refused kills.
+    /// Up to `limit` stories with a mark, after the place `after`. They come by their refusal, missed takedown
+    /// or restriction, and otherwise by their beginning, the newest first. The mark `Refused` includes refused kills.
     ///
     /// # Errors
     ///
@@ -100,6 +105,9 @@ impl Reader {
             StoryTrouble::InterruptedAndRefused => RefusedStoryScope::Interrupted,
             StoryTrouble::TakedownMissing => return self.list_missing_takedowns(&search, after, limit).await,
             StoryTrouble::Interrupted => return self.list_interrupted(&search, after, limit).await,
+            StoryTrouble::Hold | StoryTrouble::Suppressed | StoryTrouble::Withheld => {
+                return self.list_restricted(&search, after, limit).await;
+            }
             _ => return self.list_by_messages(&search, after, limit).await,
         };
         self.list_refused(&search, scope, after, limit).await
@@ -117,27 +125,76 @@ impl Reader {
         let open = open.map_err(|e| refused_by_store("marked_stories", &e))?;
         let places = open.into_iter().filter_map(|entry| {
             let since = entry.reported().map(|(.., since)| since).max()?;
-            Some(((since, u128::from_be_bytes(entry.story.digest)), entry.story))
+            Some((since, u128::from_be_bytes(entry.story.digest)))
         });
-        let mut rest = Vec::from_iter(places.filter(|(place, _)| after.is_none_or(|after| *place < after)));
+        self.list_places(search, places.collect(), after, limit).await
+    }
+
+    /// Lists them from the stories that have had a restriction, the one with the newest restriction first.
+    async fn list_restricted(
+        &self,
+        search: &MarkSearch<'_>,
+        after: Option<&str>,
+        limit: usize,
+    ) -> Result<Page<MarkedStory>, Refusal> {
+        let Some(own) = after.map_or(Some(""), |text| text.strip_prefix(RESTRICTED)) else {
+            return self.list_by_messages(search, after, limit).await;
+        };
+        let after = Some(own).filter(|it| !it.is_empty()).map(place).transpose()?;
+        let found = self.restricted_stories(&search.workspace.id).await;
+        let Page { entries, next } = match found.map_err(|e| refused_by_store("marked_stories", &e))? {
+            RestrictionSearch::Found(places) => self.list_places(search, places, after, limit).await?,
+            RestrictionSearch::Unfinished => Page {
+                entries: Vec::new(),
+                next: Some(own.to_owned()),
+            },
+            RestrictionSearch::Unavailable => return self.list_by_messages(search, None, limit).await,
+        };
+        let next = next.map(|place| format!("{RESTRICTED}{place}"));
+        Ok(Page { entries, next })
+    }
+
+    /// Lists those of some stories that have the mark, the one with the greatest place first.
+    async fn list_places(
+        &self,
+        search: &MarkSearch<'_>,
+        mut rest: Vec<(Millis, u128)>,
+        after: Option<(Millis, u128)>,
+        limit: usize,
+    ) -> Result<Page<MarkedStory>, Refusal> {
+        let workspace = &search.workspace.id;
+        rest.retain(|place| after.is_none_or(|after| *place < after));
         rest.sort_unstable();
         let words = Words::of(search.filter.search);
         let mut scan = Scan::within(&*self.ports().clock, CHECKED, TIME);
         let mut entries = Vec::new();
         while !rest.is_empty() {
             let some = rest.split_off(rest.len().saturating_sub(AT_ONCE.min(limit - entries.len())));
-            let mut stories = Vec::new();
-            for (_, key) in some.iter().rev() {
-                if let Some(named) = self.story_stored(key).await? {
-                    let titled = self.titled_if_matching(workspace, search.detail, &named, &words);
-                    stories.extend(titled.await?.map(|story| MarkedStory::new(story, None, false)));
+            let words = &words;
+            let reads = some.iter().rev().map(|(_, digest)| async move {
+                let key = StoryKey {
+                    workspace: workspace.clone(),
+                    digest: digest.to_be_bytes(),
+                };
+                // An erased story may still lack its takedown, and has no other mark.
+                let named = match search.mark {
+                    StoryTrouble::TakedownMissing => self.story_stored(&key).await?,
+                    _ => self.story_find(&key).await?,
+                };
+                match named {
+                    Some(named) => {
+                        self.titled_if_matching(workspace, search.detail, &named, words)
+                            .await
+                    }
+                    None => Ok(None),
                 }
-            }
-            entries.extend(self.keep_marked(search, stories).await?);
+            });
+            let titled = try_join_all(Vec::from_iter(reads)).await?.into_iter().flatten();
+            let stories = self.candidates(search, titled.collect()).await?.into_iter();
+            let stories = stories.map(|story| MarkedStory::new(story, None, false));
+            entries.extend(self.keep_marked(search, stories.collect()).await?);
             if !rest.is_empty() && (entries.len() >= limit || !scan.continues_after(some.len())) {
-                let next = some
-                    .first()
-                    .map(|((at, digest), _)| format!("{}.{digest:x}", at.0));
+                let next = some.first().map(|(at, digest)| format!("{}.{digest:x}", at.0));
                 return Ok(Page { entries, next });
             }
         }

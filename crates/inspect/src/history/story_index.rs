@@ -40,8 +40,8 @@ const SLOW_READ: Duration = Duration::from_millis(3);
 const ARCHIVE_LAG: Duration = Duration::from_secs(60);
 /// Such an archive is read again after this time, in case it lagged more.
 const LAGGING_LIFETIME: Duration = Duration::from_secs(3600);
-const WARNING: &str = "skill.warning.raised";
-const DECISION: &str = "system.audit";
+pub(super) const WARNING: &str = "skill.warning.raised";
+pub(super) const DECISION: &str = "system.audit";
 
 /// The newest message about a link, a skill's rule, or what a hold of that rule blocks.
 #[derive(Clone, Serialize, Deserialize)]

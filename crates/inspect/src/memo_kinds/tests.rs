@@ -14,6 +14,7 @@ fn a_released_memo_is_read_whole() {
         let rewrite = match key.split('/').next().unwrap() {
             "traffic" => rewritten::<Traffic>,
             "depth" => rewritten::<Vec<(i64, u64)>>,
+            "restricted-stories" => rewritten::<RestrictedStories>,
             "story-index-5" => rewritten::<StoryIndex>,
             // An earlier index can hide a hold, so the bus reads the story's messages again. The core tests
             // the other kinds.
