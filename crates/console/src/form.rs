@@ -17,6 +17,9 @@ use crate::reply::{Answer, Content, Page, Reply, page};
 use crate::request::Request;
 use crate::text;
 
+/// A longer list scrolls.
+const MAX_ROWS: usize = 12;
+
 /// Values with their labels.
 pub(crate) type Choices = Vec<(String, String)>;
 
@@ -109,13 +112,34 @@ impl Field {
     }
 
     /// Asks whether the sent value shall replace the stored one.
-    fn question(&self) -> Violation {
-        let change = match self.has_unseen_part() {
-            true => "it".to_owned(),
-            false => format!("it to “{}”", text::cut(&self.values.join(", "), 200)),
+    fn question(&self, form: &Params) -> Violation {
+        let (stored, sent) = (
+            self.normalised(&self.values),
+            self.normalised(&form.all(self.name)),
+        );
+        let quoted = |values: &[String]| format!("“{}”", text::cut(&values.join(", "), 200));
+        let only_in = |own: &[String], other: &[String]| {
+            let entries = Vec::from_iter(own.iter().filter(|it| !other.contains(it)).cloned());
+            (!entries.is_empty()).then(|| quoted(&entries))
         };
-        let why = format!("someone changed {change} while this form was open. Save again to replace that");
+        let change = match self.has_unseen_part() || stored.len() > 1 {
+            true => "it".to_owned(),
+            false => format!("it to {}", quoted(&stored)),
+        };
+        let mut why = format!("someone changed {change} while this form was open.");
+        if !self.has_unseen_part() && stored.len() > 1 {
+            why.extend(
+                only_in(&stored, &sent).map(|it| format!(" It now has {it}, which you would remove.")),
+            );
+            why.extend(only_in(&sent, &stored).map(|it| format!(" It lacks {it}, which you would add.")));
+        }
+        why += " Save again to replace that";
         Violation::new(Source::Policy, rule::REQUEST_INVALID, why).at(format!("/{}", self.name))
+    }
+
+    /// The height of its text area.
+    fn rows(&self) -> usize {
+        self.normalised(&self.values).len().clamp(2, MAX_ROWS)
     }
 
     pub(crate) fn text(name: &'static str, label: &str, value: Option<&str>) -> Self {
@@ -301,7 +325,7 @@ impl Form {
         let is_meant = |field: &Field| field.is_edited(form) || (!has_edit && field.is_stale(form));
         let asked =
             (self.fields.iter()).filter(|it| it.is_in_conflict(form) || (!has_edit && it.is_stale(form)));
-        let questions = Vec::from_iter(asked.map(Field::question));
+        let questions = Vec::from_iter(asked.map(|field| field.question(form)));
         let written = match questions.is_empty() {
             true => write.await,
             false => Err(Refusal::of(RefusalKind::Conflict, questions)),

@@ -19,6 +19,8 @@ struct Document<'a> {
     kept: Vec<&'static str>,
     /// Whether the form before this page has not acted, because it was sent before.
     is_repeated: bool,
+    /// Whether it must say that the bus is held. The overview has its own section for that.
+    is_held: bool,
 }
 
 #[derive(Template)]
@@ -114,6 +116,9 @@ pub(crate) fn error(refusal: &Refusal) -> Page {
 fn notice(v: &Visit) -> Option<String> {
     let count = |noun| text::count(v.query.text("count").parse::<u64>().unwrap_or_default(), noun);
     Some(match v.query.text("done") {
+        "sending" | "retrying" | "giving-up" | "on-resume" if v.is_held(v.tenant()) => {
+            "This happens when an admin resumes the bus.".to_owned()
+        }
         "saved" => "Saved.".to_owned(),
         "settling" => "Saved. A wider filter applies now. A narrower one takes a minute, or 15 for a role that reads SQS itself.".to_owned(),
         "closed" => "The restore is closed.".to_owned(),
@@ -176,6 +181,7 @@ pub(crate) fn around(v: &Visit, section: &str, page: Page) -> Reply {
         notice: notice(v),
         kept: kept_settings(v.query.get("kept").unwrap_or(&page.kept)),
         is_repeated: v.query.get("repeated").is_some(),
+        is_held: section != "overview" && v.is_held(v.tenant()),
     })
 }
 
@@ -187,6 +193,7 @@ pub(crate) fn bare(page: Page) -> Reply {
         notice: None,
         kept: Vec::new(),
         is_repeated: false,
+        is_held: false,
     })
 }
 

@@ -34,6 +34,7 @@ mod sign_in;
 mod sso;
 mod submission;
 mod text;
+mod values;
 mod visit;
 mod zone;
 

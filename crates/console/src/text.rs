@@ -68,6 +68,11 @@ pub(crate) fn digest(text: &str) -> String {
         .collect()
 }
 
+/// Whether a character is invisible, and may hide or reverse text.
+pub(crate) fn is_format(c: char) -> bool {
+    matches!(c, '\u{061C}' | '\u{200B}' | '\u{200E}' | '\u{200F}' | '\u{2028}'..='\u{202E}' | '\u{2060}'..='\u{2069}' | '\u{FEFF}')
+}
+
 /// Replaces control and bidirectional characters in a rendered page by their code points, so that
 /// no value can hide or reverse text. Attributes and text areas stay as they are, because forms
 /// send them back. Templates escape `<` and `>` in values, so each of them here belongs to a tag.
@@ -90,8 +95,7 @@ pub(crate) fn reveal_controls(html: &str) -> String {
                 revealed.push(c);
                 continue;
             }
-            let is_format = matches!(c, '\u{061C}' | '\u{200B}' | '\u{200E}' | '\u{200F}' | '\u{2028}'..='\u{202E}' | '\u{2060}'..='\u{2069}' | '\u{FEFF}');
-            if is_format || (c.is_control() && !matches!(c, '\n' | '\r' | '\t')) {
+            if is_format(c) || (c.is_control() && !matches!(c, '\n' | '\r' | '\t')) {
                 let _ = write!(revealed, "[U+{:04X}]", u32::from(c));
             } else {
                 revealed.push(c);

@@ -109,6 +109,20 @@ impl Visit {
             .map_or(id, |w| &w.name)
     }
 
+    /// The same, with its id if another workspace has that name too.
+    pub(crate) fn workspace_label(&self, id: &str) -> String {
+        let name = self.workspace_name(id);
+        match self.workspaces.iter().filter(|w| w.name == name).count() {
+            0 | 1 => name.to_owned(),
+            _ => format!("{name} ({id})"),
+        }
+    }
+
+    /// Whether a restore keeps the producers and consumers of this workspace out.
+    pub(crate) fn is_held(&self, id: &str) -> bool {
+        self.workspaces.iter().any(|w| w.id.as_str() == id && w.is_held())
+    }
+
     /// The id of what the page shows.
     pub(crate) fn id(&self) -> &str {
         self.query.text("id")

@@ -97,8 +97,9 @@ pub(crate) async fn list(v: &Visit) -> Answer {
             "must be a message type, such as story.context or telling.*",
         )
     })?;
+    let rule = v.query.get("rule").map(pasted::bare);
     let filter = ActivityQuery {
-        rule: v.query.get("rule").map(pasted::bare),
+        rule: rule.as_deref(),
         producer: v.query.get("producer"),
         id: v.query.get("id").map(str::trim),
         message_type: message_type.as_ref(),
@@ -120,7 +121,7 @@ pub(crate) async fn list(v: &Visit) -> Answer {
         .id
         .filter(|_| table.entries.is_empty() && v.cursor().is_none())
         // Older entries may have the id as it was typed, such as one that ends with a bracket.
-        && (table.next.is_none() || id.starts_with(pasted::QUOTES))
+        && (table.next.is_none() || !id.starts_with(char::is_alphanumeric))
         && let Some(unquoted) = pasted::readings(id).get(1)
     {
         return redirect(v.here().id(unquoted));

@@ -1,11 +1,8 @@
 //! The difference between two snapshots, with its exact values.
 
-use std::collections::BTreeMap;
-
 use askama::Template;
 use storybus_core::domain::archived::Head;
 use storybus_core::domain::refusal::{Refusal, RefusalKind};
-use storybus_core::domain::time::{Millis, ceil_millis};
 use storybus_core::ops::admin::MAX_PAGE;
 use storybus_protocol::admin::{Change, Difference};
 use storybus_protocol::id::MessageId;
@@ -15,6 +12,7 @@ use storybus_protocol::rule;
 use super::story::label;
 use crate::reply::{Answer, page};
 use crate::text;
+use crate::values::printed;
 use crate::visit::Visit;
 
 /// Among so many pages of a story's messages, the numbers of snapshots are looked for.
@@ -31,31 +29,11 @@ struct Comparison<'a> {
 impl Comparison<'_> {
     /// Both values of a change. Times that differ by less than a second stay as they were sent.
     fn values(&self, change: &Change) -> [Option<String>; 2] {
-        let show =
-            |in_zone| [&change.before, &change.after].map(|json| Some(self.value(json.as_deref()?, in_zone)));
-        match show(true) {
-            [before, after] if before == after => show(false),
+        let show = |zone| [&change.before, &change.after].map(|json| Some(printed(json.as_deref()?, zone)));
+        match show(Some(&self.v.zone)) {
+            [before, after] if before == after => show(None),
             values => values,
         }
-    }
-
-    /// A string without its quotes, an object with a line for each member, anything else as JSON.
-    fn value(&self, json: &str, in_zone: bool) -> String {
-        let time = |json: &str| {
-            let at = ceil_millis(serde_json::from_str(json).ok()?).filter(|_| in_zone)?;
-            Some(self.v.zone.full(&Millis(at)))
-        };
-        if let Some(members) = storybus_json::split_object(json).map(BTreeMap::from_iter)
-            && !members.is_empty()
-        {
-            let line = |(name, value): (&String, &&str)| {
-                format!("{name}: {}\n", time(value).as_deref().unwrap_or(value))
-            };
-            return members.iter().map(line).collect();
-        }
-        time(json)
-            .or_else(|| serde_json::from_str(json).ok())
-            .unwrap_or_else(|| json.to_owned())
     }
 }
 

@@ -80,7 +80,9 @@ fn link(health: &Health, page: &str) -> Link {
 
 fn fine(v: &Visit, health: &Health) -> Note {
     let name = &health.name;
+    let is_held = v.is_held(health.tenant.as_str());
     let sentence = match (&health.push, health.last_receive_at) {
+        _ if is_held => format!("{name} gets nothing until an admin resumes the restored bus."),
         (Some(push), _) if push.failures > 0 => {
             format!("The last push to {name} failed. No message has waited for a minute.")
         }
@@ -89,8 +91,8 @@ fn fine(v: &Visit, health: &Health) -> Note {
         (None, None) => format!("{name} has not asked the bus for messages yet."),
     };
     Note {
-        label: "Fine",
-        class: "good",
+        label: if is_held { Cause::BusHeld.label() } else { "Fine" },
+        class: if is_held { "warn" } else { "good" },
         sentence,
         buttons: Vec::new(),
         advice: String::new(),

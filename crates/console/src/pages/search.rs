@@ -99,13 +99,11 @@ async fn search<'a>(v: &Visit, workspace: &'a Workspace, wanted: &str) -> Result
         found.add("Message", name, "message", trace.message_id);
     }
     if v.may_view() {
-        if if_there(
-            Inspector::new(handle.with(ViewWorkspace)?)
-                .story_timeline(wanted, None, 1)
-                .await,
-        )?
-        .is_some()
-        {
+        // An erased story has a status and a page, but no timeline.
+        let status = Inspector::new(handle.with(ViewWorkspace)?)
+            .story_status(wanted)
+            .await;
+        if if_there(status)?.is_some() {
             found.add("Story", wanted, "story", wanted);
         }
         // Logs and deliveries name a job with its kind.
@@ -205,7 +203,7 @@ async fn search_everywhere<'a>(v: &'a Visit, wanted: &str) -> Result<Vec<Found<'
 
 pub(crate) async fn find(v: &Visit) -> Answer {
     let typed = v.query.text("q");
-    let bare = pasted::bare(typed);
+    let (bare, readings) = (&pasted::bare(typed), pasted::readings(typed));
     if v.consumer().is_some() {
         return redirect(v.to("message").id(bare));
     }
@@ -213,7 +211,7 @@ pub(crate) async fn find(v: &Visit) -> Answer {
         return redirect(v.to("rule").id(bare));
     }
     let (mut wanted, mut found) = (bare, Vec::new());
-    for reading in pasted::readings(typed) {
+    for reading in &readings {
         (wanted, found) = (reading, search_everywhere(v, reading).await?);
         if found
             .iter()

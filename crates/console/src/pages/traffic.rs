@@ -136,7 +136,7 @@ impl Producers {
                 };
                 group.push(Producer {
                     name: health.name.clone(),
-                    workspace: v.workspace_name(tenant.as_str()).to_owned(),
+                    workspace: v.workspace_label(tenant.as_str()),
                     activity: activity(&health.client_id),
                     state,
                     sentence: sentence(v, health, cause),

@@ -141,13 +141,23 @@ fn an_id_is_tried_as_typed_and_then_without_its_quotes() {
             .header("location")
             .to_owned()
     };
-    for form in ["'ID'", "“ID”", "„ID“", "\"ID\",", "(ID)"] {
+    for form in [
+        "'ID'",
+        "“ID”",
+        "„ID“",
+        "\"ID\",",
+        "(ID)",
+        "**ID**",
+        "「ID」",
+        "\u{200E}ID\u{2060}",
+    ] {
         assert!(found(&form.replace("ID", &message)).ends_with(&message), "{form}");
         assert!(
             found(&form.replace("ID", "68-riots")).ends_with("id=68-riots"),
             "{form}"
         );
     }
+    assert!(found(&format!("message_id={message}&x=1")).ends_with(&message));
     for typed in ["'68-riots.", "\"'68-riots.\""] {
         assert!(found(typed).ends_with("id=%2768-riots."), "{typed}");
     }
@@ -186,4 +196,44 @@ fn a_correlation_id_leads_to_its_story_after_many_events() {
     desk.get(search)
         .says("Story desk")
         .says("more messages with this correlation id");
+}
+
+#[test]
+fn times_are_local_at_any_depth_and_in_the_timeline() {
+    let desk = Desk::new();
+    let embargo = |time: &str| json!({"com.example.a": {"embargo": {"until": [time]}}});
+    let old = desk.publish(json!({"priority": {"level": "STANDARD", "reason": "2026-09-11T10:00:00Z"}}));
+    let new = desk.publish(json!({
+        "priority": {"level": "STANDARD", "reason": "2026-09-11T11:00:00Z"},
+        "extensions": embargo("2026-09-11T12:00:00Z"),
+    }));
+    let cookie = format!("{}; storybus-zone=Asia/Tokyo", desk.cookie);
+    let compared = desk.world.get(&cookie, &format!("compare?old={old}&new={new}"));
+    compared.says("{until: [11 Sep 2026, 21:00:00 JST]}");
+    let timeline = desk.world.get(&cookie, "story?id=desk");
+    assert_eq!(marks(&timeline), ["19:00:00", "20:00:00"]);
+}
+
+#[test]
+fn a_comparison_has_the_new_order_of_assets() {
+    let desk = Desk::new();
+    let asset = |id| json!({"asset_id": id, "asset_type": "SCRIPT", "evidential_position": "PRIMARY", "status": "READY"});
+    let [old, same, swapped] = [&["a", "b"][..], &["a", "c", "b"], &["b", "a", "c"]]
+        .map(|ids| desk.publish(json!({"assets": Vec::from_iter(ids.iter().map(asset))})));
+    let page = |new| desk.get(&format!("compare?old={old}&new={new}"));
+    assert!(!page(&same).text().contains("The order"));
+    page(&swapped).says("assets The order of its entries a, b b, a");
+}
+
+#[test]
+fn a_correction_after_many_events_shows_its_change() {
+    let desk = Desk::new();
+    desk.publish(json!({"headline": "Two dead"}));
+    for _ in 0..105 {
+        let mut event = desk.world.snapshot(&desk.room, "");
+        (event["message_type"], event["payload"]) = (json!("com.example.note"), json!({}));
+        desk.world.publish(&desk.room, event);
+    }
+    desk.publish(json!({"headline": "Three dead"}));
+    assert_eq!(marks(&desk.get("story?id=desk")), ["Two", "Three"]);
 }

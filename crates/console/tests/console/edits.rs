@@ -246,3 +246,50 @@ fn a_refusal_is_marked_at_its_member_and_admits_further_violations() {
         );
     }
 }
+
+#[test]
+fn a_burst_of_one_second_follows_the_rate_and_another_stays() {
+    let world = World::new();
+    let (room, cookie) = (world.room("desk"), world.sign_in(&world.admin));
+    let save = |typed: &[(&str, &str)]| {
+        let form = format!("producer-form?w={}&id={}", room.id, room.producer.id);
+        let saved = world.submit(&cookie, &world.get(&cookie, &form), typed);
+        world.get(&cookie, saved.header("location"))
+    };
+    save(&[("per_second", "2")]);
+    save(&[("per_second", "500")]).says("500 a second, bursts of 500");
+    save(&[("burst", "900")]);
+    save(&[("per_second", "600")]).says("600 a second, bursts of 900");
+}
+
+#[test]
+fn the_question_about_a_long_list_names_the_entries_that_differ() {
+    let world = World::new();
+    let (room, cookie) = (world.room("desk"), world.sign_in(&world.admin));
+    let path = format!("tenants/{}/consumers/{}", room.id, room.consumer.id);
+    let with = |last: &str| {
+        Vec::from_iter(
+            (0..20)
+                .map(|n| format!("newsroom-system-{n}"))
+                .chain([last.to_owned()]),
+        )
+    };
+    world.manage("PATCH", &path, json!({"sources": with("old")}));
+    let form = world.get(&cookie, &room.page("consumer-form"));
+    world.manage("PATCH", &path, json!({"sources": with("theirs")}));
+    let asked = world.submit(&cookie, &form, &[("sources", &with("mine").join("\n"))]);
+    asked.says("It now has “theirs”, which you would remove. It lacks “mine”, which you would add.");
+    assert!(asked.html.contains("name=\"sources\" rows=\"12\""));
+}
+
+#[test]
+fn workspaces_with_one_name_have_their_ids_beside_it() {
+    let world = World::new();
+    let ids = ["News", "News", "Sport"]
+        .map(|name| world.manage("POST", "tenants", json!({"name": name}))["tenant"].take());
+    let form = world.get(&world.sign_in(&world.admin), "operator-form");
+    for id in &ids[..2] {
+        form.says(&format!("News ({})", id.as_str().unwrap()));
+    }
+    assert!(!form.says("Sport").text().contains("Sport ("));
+}

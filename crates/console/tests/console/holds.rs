@@ -366,6 +366,24 @@ fn the_list_finds_the_blocked_link_of_a_story_whose_snapshots_have_left_the_arch
 }
 
 #[test]
+fn a_list_by_a_mark_searches_the_whole_headline() {
+    let story = Story::new();
+    let headline = format!("{} verdict", "Trial ".repeat(40));
+    story
+        .world
+        .publish(&story.room, story.world.snapshot(&story.room, &headline));
+    story.hold(&["witness"]);
+    let finds = |word| {
+        story
+            .world
+            .get(&story.cookie, &format!("stories?mark=hold&q={word}"))
+            .text()
+            .contains("Trial")
+    };
+    assert_eq!([finds("verdict"), finds("appeal")], [true, false]);
+}
+
+#[test]
 fn a_viewer_is_told_that_holds_need_the_role_reader() {
     let story = Story::new();
     story.hold(&["witness"]);

@@ -113,3 +113,26 @@ fn a_held_bus_shows_a_vendor_nothing_until_an_admin_resumes_it() {
     assert_eq!(letters().status, 200);
     assert!(!world.get(&admin, "overview").text().contains(HELD_NOTE));
 }
+
+#[test]
+fn the_pages_of_a_held_bus_say_so_and_promise_no_delivery() {
+    let world = World::new();
+    let (room, cookie) = (world.room("desk"), world.sign_in(&world.admin));
+    let pages = [
+        room.page("consumer"),
+        room.page("push-attempts") + "&done=retrying",
+    ];
+    let texts = || pages.clone().map(|page| world.get(&cookie, &page).text());
+    let [consumer, retried] = texts();
+    assert!(consumer.contains("Fine") && retried.contains("within seconds"));
+    assert!(!(consumer + &retried).contains("The bus is held"));
+
+    note(&world, &room, true);
+    for text in texts() {
+        assert!(text.contains("The bus is held"), "{text}");
+        assert!(
+            !text.contains("Fine") && !text.contains("within seconds"),
+            "{text}"
+        );
+    }
+}

@@ -296,6 +296,8 @@ fn the_list_follows_the_decisions() {
     assert_eq!(decide("CLEARED", "ASSET", "intro"), "Hold");
     assert_eq!(decide("WITHHELD", "ASSET", "cam"), "Hold Withheld");
     assert_eq!(decide("SUPPRESSED", "ASSET", "cam"), "Hold Suppressed");
+    assert_eq!(decide("WITHHELD", "ASSET", "another"), "Hold Suppressed Withheld");
+    assert_eq!(decide("CLEARED", "ASSET", "asset:another"), "Hold Suppressed");
     assert_eq!(decide("OVERRIDDEN", "ASSET", "cam"), "");
 
     // Earlier decisions do not clear a new hold.
@@ -433,6 +435,33 @@ fn a_takedown_names_the_consumers_of_its_events() {
         assert!(round > 0 || job["tell_by_hand"] == json!([alerts.id]), "{job}");
         world.wait(60);
     }
+    world.manage(
+        "DELETE",
+        &format!("tenants/{}/consumers/{}", room.id, alerts.id),
+        json!({}),
+    );
+    let page = world.get(&cookie, "story?id=desk");
+    page.says(&format!("Tell by hand: {} (deleted).", alerts.id));
+}
+
+#[test]
+fn find_leads_to_an_erased_story() {
+    let world = World::new();
+    let (room, cookie) = (world.room("news"), world.sign_in(&world.admin));
+    let mut snapshot = world.snapshot(&room, "Trial");
+    snapshot["payload"]["story_id"] = json!("trial-7");
+    world.publish(&room, snapshot);
+    world.manage(
+        "DELETE",
+        &format!("tenants/{}/stories/trial-7", room.id),
+        json!({}),
+    );
+    world.finish_jobs();
+    let found = world.get(&cookie, "search?q=trial-7");
+    assert_eq!(
+        found.header("location"),
+        format!("story?w={}&id=trial-7", room.id)
+    );
 }
 
 #[test]

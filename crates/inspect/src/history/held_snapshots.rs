@@ -1,5 +1,7 @@
 //! Which snapshot of a story each consumer has, as far as its queue and its replays tell.
 
+use std::collections::BTreeSet;
+
 use futures::future::try_join_all;
 use storybus_core::domain::archived::{Archived, Head};
 use storybus_core::domain::connection::{Connection, Role};
@@ -165,6 +167,7 @@ fn held_snapshot(
         sequence_number: head.and_then(|head| head.about.sequence_number.clone()),
         reason: reason.map(str::to_owned),
         excluded_by,
+        deleted: false,
     }
 }
 
@@ -183,6 +186,27 @@ fn may_have_events(client: &Connection, key: &StoryKey, jobs: &[Job]) -> bool {
             .map_or_else(by_filter, |ids| ids.contains(&client.id))
     });
     found.max().unwrap_or_else(by_filter)
+}
+
+/// The consumers that an erasure could not tell, and that were deleted since. Their systems may still have the text.
+fn deleted_holders(audience: &Audience, key: &StoryKey, jobs: &[Job]) -> Vec<StoryHolder> {
+    let lists = jobs.iter().filter_map(|job| match &job.work {
+        Work::Erasure(erasure) if story_digest(&erasure.story_id) == key.digest => {
+            erasure.tell_by_hand.as_ref()
+        }
+        _ => None,
+    });
+    let mut ids = BTreeSet::from_iter(lists.flatten());
+    ids.retain(|id| audience.consumers.iter().all(|client| client.id != **id));
+    Vec::from_iter(ids.into_iter().map(|id| StoryHolder {
+        client_id: id.clone(),
+        name: id.to_string(),
+        state: SnapshotStatus::TellByHand,
+        sequence_number: None,
+        reason: Some("the consumer was deleted".to_owned()),
+        excluded_by: None,
+        deleted: true,
+    }))
 }
 
 impl Reader {
@@ -207,7 +231,8 @@ impl Reader {
         let is_settled = |outcome: &SnapshotOutcome| {
             matches!(outcome, SnapshotOutcome::Acknowledged | SnapshotOutcome::Queued)
         };
-        if !outcomes.iter().flatten().all(is_settled) {
+        let is_erased = story.story.state.is_erased();
+        if is_erased || !outcomes.iter().flatten().all(is_settled) {
             let earlier = index
                 .snapshots
                 .iter()
@@ -271,7 +296,7 @@ impl Reader {
                 held.excluded_by = None;
                 held.reason = None;
             }
-            let gets_no_kill = story.story.state.is_erased() && held.state == SnapshotStatus::NotSubscribed;
+            let gets_no_kill = is_erased && held.state == SnapshotStatus::NotSubscribed;
             let existed_then = own
                 .first()
                 .is_some_and(|(kill, _)| client.created_at <= kill.published_at);
@@ -286,7 +311,8 @@ impl Reader {
             }
             held
         });
-        Ok(held.collect())
+        let deleted = is_erased.then(|| deleted_holders(audience, key, &jobs));
+        Ok(held.chain(deleted.into_iter().flatten()).collect())
     }
 
     /// For each snapshot, the newest first, its outcome at each consumer.

@@ -13,6 +13,7 @@ use storybus_core::ops::search::Words;
 use storybus_core::ops::story::story_not_found;
 use storybus_core::ports::archive::HeadQuery;
 use storybus_core::ports::stories::NamedStory;
+use storybus_json::Document;
 use storybus_protocol::StoryType;
 use storybus_protocol::id::WorkspaceId;
 use storybus_som::story::Title;
@@ -124,11 +125,42 @@ impl Reader {
         search: &Words,
     ) -> Result<Option<TitledStory>, Refusal> {
         let mut story = self.with_title(workspace, detail, named.clone()).await?;
-        if !story.contains(search) {
+        if !story.contains(search) && !self.has_in_whole_title(workspace, &story, search).await? {
             return Ok(None);
         }
         story.is_takedown_interrupted = self.is_takedown_interrupted(workspace, &story.named).await?;
         Ok(Some(story))
+    }
+
+    /// The ledger keeps only the start of a long headline or slug. The last snapshot has the rest.
+    async fn has_in_whole_title(
+        &self,
+        workspace: &WorkspaceId,
+        story: &TitledStory,
+        search: &Words,
+    ) -> Result<bool, Refusal> {
+        let Title {
+            headline,
+            slug,
+            phase,
+        } = &story.title;
+        let is_cut = [headline, slug]
+            .into_iter()
+            .flatten()
+            .any(|text| text.ends_with('…'));
+        let Some(id) = story.named.story_id.as_deref().filter(|_| is_cut) else {
+            return Ok(false);
+        };
+        let key = StoryKey {
+            workspace: workspace.clone(),
+            digest: story_digest(id),
+        };
+        let snapshot = self.ports().snapshots.get(&key).await;
+        let snapshot = snapshot.map_err(|e| refused_by_store("story_list", &e))?;
+        let document = snapshot.as_ref().and_then(|it| Document::parse(&it.body).ok());
+        let text = |name| document.as_ref()?.root().get("payload")?.get(name)?.as_str();
+        let texts = [Some(id), text("headline"), text("slug"), phase.as_deref()];
+        Ok(search.are_in(texts.into_iter().flatten()))
     }
 
     /// Adds the title, and whether its takedown was interrupted.

@@ -11,7 +11,9 @@ use storybus_core::domain::record::{StoryKey, story_digest};
 use storybus_core::domain::refusal::Refusal;
 use storybus_core::ops::admin::Page;
 use storybus_core::ops::refused_by_store;
+use storybus_core::ops::scan::{CHUNK, Scan};
 use storybus_core::ops::story::story_not_found;
+use storybus_core::ports::StoreError;
 use storybus_core::ports::archive::HeadQuery;
 use storybus_json::Document;
 use storybus_protocol::admin::{Change, ConsumerTrace, DeliveryState};
@@ -27,8 +29,10 @@ use crate::reader::Reader;
 
 /// The messages of a page. Each costs a trace and a read.
 const PAGE: usize = 20;
-/// How many messages beyond the page are searched for the snapshot before it, and for trouble.
+/// How many messages beyond the page are searched for trouble.
 const LOOK_BACK: usize = 80;
+/// How many more are searched for the snapshot before it.
+const SEARCHED_FOR_SNAPSHOT: usize = 100_000;
 /// The most changes that an event lists.
 const CHANGES: usize = 8;
 /// The most bytes of a value in those.
@@ -200,12 +204,17 @@ impl Reader {
         let is_snapshot = |head: &&Head| {
             head.attributes.message_type == "story.context" && head.about.story == Some(key.digest)
         };
+        let mut preceding = older.iter().find(is_snapshot).cloned();
+        if preceding.is_none() && read_until.is_some() && shown.iter().any(|head| is_snapshot(&head)) {
+            let before = read_until.clone().map(Position);
+            preceding = self.snapshot_before(&key, before).await.map_err(refused)?;
+        }
         let may_read = detail == StoryDetail::Content;
         let with_bodies = in_full && may_read;
         let reads: Vec<_> = shown
             .iter()
             .filter(|head| with_bodies || is_snapshot(head))
-            .chain(older.iter().find(is_snapshot))
+            .chain(&preceding)
             .chain(
                 older
                     .iter()
@@ -271,6 +280,24 @@ impl Reader {
             is_longer,
             events: Page { entries, next },
         })
+    }
+
+    /// A story's last snapshot before a position. Many events may lie between them.
+    async fn snapshot_before(
+        &self,
+        key: &StoryKey,
+        mut before: Option<Position>,
+    ) -> Result<Option<Head>, StoreError> {
+        let mut scan = Scan::within(&*self.ports().clock, SEARCHED_FOR_SNAPSHOT, self.reading_time());
+        loop {
+            let query = HeadQuery::Story(key.digest, None, Order::NewestFirst, before);
+            let heads = self.ports().archive.heads(&key.workspace, query, CHUNK).await?;
+            before = heads.get(CHUNK - 1).map(|head| head.position.clone());
+            let found = heads.into_iter().find(|head| head.attributes.is_snapshot());
+            if found.is_some() || before.is_none() || !scan.continues_after(CHUNK) {
+                return Ok(found);
+            }
+        }
     }
 
     /// The state of a message at each consumer, and where it fails. Only one that was received can fail.

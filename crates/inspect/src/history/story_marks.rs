@@ -267,18 +267,13 @@ impl Reader {
 /// The marks that a story's warnings, links and decisions give it.
 fn editorial_marks(index: &StoryIndex) -> impl Iterator<Item = StoryTrouble> {
     let is_held = index.open.values().any(|entry| entry.uncleared.is_some());
-    let restriction = index
-        .decisions
-        .values()
-        .filter_map(|entry| entry.restriction)
-        .max();
-    is_held
-        .then_some(StoryTrouble::Hold)
-        .into_iter()
-        .chain(restriction.map(|it| match it {
-            EditorialRestriction::Suppressed => StoryTrouble::Suppressed,
-            EditorialRestriction::Withheld => StoryTrouble::Withheld,
-        }))
+    let has = |wanted| (index.decisions.values()).any(|entry| entry.restriction == Some(wanted));
+    let marks = [
+        is_held.then_some(StoryTrouble::Hold),
+        has(EditorialRestriction::Suppressed).then_some(StoryTrouble::Suppressed),
+        has(EditorialRestriction::Withheld).then_some(StoryTrouble::Withheld),
+    ];
+    marks.into_iter().flatten()
 }
 
 fn correlation_bytes(text: &str) -> Option<[u8; 16]> {

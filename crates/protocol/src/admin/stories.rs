@@ -155,6 +155,9 @@ pub struct Difference {
     pub changes: Vec<Change>,
     /// Whether there are more.
     pub more: bool,
+    /// The lists whose entries have ids and a new order. Each value is a JSON array of the ids that both lists have.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub reordered: Vec<Change>,
 }
 
 /// A value that was added, changed or removed.

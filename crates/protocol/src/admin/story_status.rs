@@ -276,6 +276,9 @@ pub struct StoryHolder {
     /// Why it lacks the last snapshot, if that never entered its queue.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub excluded_by: Option<NotRoutedBecause>,
+    /// Whether the consumer was deleted after the story's erasure. Its name is then its id.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub deleted: bool,
 }
 
 impl StoryHolder {

@@ -12,7 +12,8 @@ const MAX_NAME: usize = 100;
 
 type Entries<'d> = Vec<(&'d str, Value<'d>)>;
 
-/// Compares two payloads. The order of members, and of list entries with ids, does not count.
+/// Compares two payloads. The order of members does not count. A new order of list entries with ids is no change,
+/// and is reported separately.
 #[must_use]
 pub fn difference<'d>(before: Value<'d>, after: Value<'d>) -> Difference {
     let mut found = Difference::default();
@@ -27,6 +28,9 @@ fn compare<'d>(
     after: Option<Value<'d>>,
 ) {
     if let Some((old, new)) = before.zip(after).and_then(entries) {
+        if before.and_then(Value::as_array).is_some() {
+            compare_order(found, path, &old, &new);
+        }
         let mut unmatched: HashMap<_, _> = old.iter().copied().collect();
         for (name, value) in new {
             path.push(name);
@@ -49,6 +53,22 @@ fn compare<'d>(
             path: path.iter().map(|name| start(name, MAX_NAME)).collect(),
             before: before.map(shown),
             after: after.map(shown),
+        });
+    }
+}
+
+fn compare_order(found: &mut Difference, path: &[&str], old: &Entries<'_>, new: &Entries<'_>) {
+    let common = |own: &Entries<'_>, other: &Entries<'_>| {
+        let other: HashSet<_> = other.iter().map(|(id, _)| *id).collect();
+        let ids = own.iter().filter(|(id, _)| other.contains(id));
+        serde_json::Value::from_iter(ids.map(|(id, _)| *id)).to_string()
+    };
+    let (before, after) = (common(old, new), common(new, old));
+    if before != after && found.reordered.len() < MAX_CHANGES {
+        found.reordered.push(Change {
+            path: path.iter().map(|name| start(name, MAX_NAME)).collect(),
+            before: Some(before),
+            after: Some(after),
         });
     }
 }

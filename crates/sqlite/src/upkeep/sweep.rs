@@ -253,5 +253,6 @@ fn deleted_workspace(tx: &Tx<'_>) -> Result<bool, Failure> {
         "UPDATE workspace_number SET deleted_at = NULL WHERE number = ?1",
         [number],
     )?;
+    tx.status().wants_wipe.store(true, Ordering::Relaxed);
     Ok(true)
 }

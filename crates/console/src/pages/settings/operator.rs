@@ -14,7 +14,7 @@ const ALL: &str = "all";
 
 pub(super) fn facts(v: &Visit, operator: &Operator) -> Facts {
     let Operator { rights, role_arn } = operator;
-    let workspaces = rights.tenants.iter().map(|id| v.workspace_name(id.as_str()));
+    let workspaces = rights.tenants.iter().map(|id| v.workspace_label(id.as_str()));
     let mut facts = vec![
         ("Role", rights.role.to_string()),
         ("Workspaces", joined(workspaces, "All")),
@@ -40,7 +40,11 @@ pub(crate) fn fields(v: &Visit, old: Option<&Operator>) -> Vec<Field> {
         .zip(meanings)
         .map(|(role, meaning)| (role.to_string(), format!("{role}: {meaning}")));
     let mut workspaces: Choices = vec![(ALL.to_owned(), "All workspaces, including future ones".to_owned())];
-    workspaces.extend(v.workspaces.iter().map(|w| (w.id.to_string(), w.name.clone())));
+    workspaces.extend(
+        v.workspaces
+            .iter()
+            .map(|w| (w.id.to_string(), v.workspace_label(w.id.as_str()))),
+    );
     // Every stored id has a box, so that saving cannot drop one unseen.
     let unlisted = rights
         .tenants

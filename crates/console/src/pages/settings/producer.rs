@@ -27,6 +27,8 @@ pub(super) fn facts(producer: &Producer) -> Facts {
 
 pub(crate) fn fields(v: &Visit, old: Option<&Producer>) -> Vec<Field> {
     let old = old.cloned().unwrap_or_default();
+    // A burst of one second shows as empty, so that it follows the rate.
+    let own_burst = old.rate.filter(|rate| rate.burst != rate.per_second);
     let mut fields = vec![
         Field::lines("system_ids", "System ids", &old.system_ids)
             .help("The systems that it publishes for, one on each line."),
@@ -38,7 +40,7 @@ pub(crate) fn fields(v: &Visit, old: Option<&Producer>) -> Vec<Field> {
             old.rate.map(|rate| rate.per_second),
         )
         .help("Empty: no limit."),
-        Field::number("burst", "Largest burst", old.rate.map(|rate| rate.burst))
+        Field::number("burst", "Largest burst", own_burst.map(|rate| rate.burst))
             .help("Empty: the publishes of one second."),
     ];
     fields.extend(aws_role_field(

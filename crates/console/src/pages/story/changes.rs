@@ -7,6 +7,8 @@ use serde_json::Value;
 use super::words;
 use crate::marks::Marked;
 use crate::text;
+use crate::values::printed;
+use crate::zone::Zone;
 
 /// The most lines of one snapshot.
 const MOST: usize = 40;
@@ -48,8 +50,8 @@ pub(super) struct Line {
     pub(super) value: Option<Marked>,
 }
 
-#[derive(Default)]
 pub(super) struct Changes {
+    zone: Zone,
     pub(super) lines: Vec<Line>,
     pub(super) more: bool,
 }
@@ -62,25 +64,31 @@ fn is_bookkeeping(name: &str) -> bool {
     name.ends_with("_at") || name.starts_with('_') || matches!(name, "sequence_number" | "previous_phase")
 }
 
-fn shown(path: &[&str], value: &Value) -> Option<String> {
+/// `None` for a value that is too large for a line.
+fn shown(path: &[&str], value: &Value, zone: &Zone) -> Option<String> {
     match value {
         Value::String(term) if path.last().is_some_and(|name| TERMS.contains(name)) => Some(text::term(term)),
-        Value::String(text) => Some(text.clone()),
-        Value::Number(number) => Some(number.to_string()),
         Value::Bool(yes) => Some(if *yes { "yes" } else { "no" }.to_owned()),
-        Value::Array(items) => {
-            let texts: Option<Vec<_>> = items.iter().map(Value::as_str).collect();
-            texts.map(|texts| texts.join(", "))
-        }
         Value::Null => Some(String::new()),
+        Value::Array(items) if items.is_empty() => Some(String::new()),
+        Value::Array(items) if !items.iter().all(Value::is_string) => None,
         Value::Object(_) => None,
+        _ => Some(printed(&value.to_string(), Some(zone))),
     }
 }
 
 impl Changes {
+    pub(super) fn none(zone: &Zone) -> Self {
+        Self {
+            zone: zone.clone(),
+            lines: Vec::new(),
+            more: false,
+        }
+    }
+
     /// Compares two payloads.
-    pub(super) fn between(before: &Value, after: &Value) -> Self {
-        let mut changes = Self::default();
+    pub(super) fn between(before: &Value, after: &Value, zone: &Zone) -> Self {
+        let mut changes = Self::none(zone);
         changes.members(None, &mut Vec::new(), before, after);
         changes
     }
@@ -143,7 +151,7 @@ impl Changes {
             return self.members(entry, path, before, after);
         }
         let member = words::member(path);
-        let (value, verb) = match (shown(path, before), shown(path, after)) {
+        let (value, verb) = match (shown(path, before, &self.zone), shown(path, after, &self.zone)) {
             (Some(before), Some(after)) if before == after => return,
             (Some(before), Some(after)) if path.last().is_some_and(|name| TERMS.contains(name)) => {
                 (Some(Marked::replaced(&before, &after)), "")

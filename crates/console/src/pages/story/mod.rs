@@ -36,6 +36,7 @@ use super::refusal::Reasons;
 use crate::reply::{Answer, page};
 use crate::text;
 use crate::visit::Visit;
+use crate::zone::Zone;
 
 /// The changes of a snapshot, and the rows of a list, that show before the rest is opened.
 const OPEN_CHANGES: usize = 3;
@@ -132,9 +133,9 @@ fn payload(body: Option<&Bytes>) -> Value {
 }
 
 impl<'a> Entry<'a> {
-    fn of(event: &'a StoryEvent, own: &Value, cast: &Cast<'_>) -> Self {
+    fn of(event: &'a StoryEvent, own: &Value, cast: &Cast<'_>, zone: &Zone) -> Self {
         let (head, previous) = (&event.head, payload(event.previous_body.as_ref()));
-        let (mut changes, mut sentence) = (Changes::default(), Sentence::new());
+        let (mut changes, mut sentence) = (Changes::none(zone), Sentence::new());
         let headline = words::text_at(own, "/headline").map(|it| text::cut(it, 200));
         if is_kill_notice(&head.attributes) {
             sentence.push(("The story was erased. This snapshot kills it".to_owned(), None));
@@ -147,7 +148,7 @@ impl<'a> Entry<'a> {
                 sentence = cast.sentence(&head.attributes.message_type, own);
             }
         } else if !previous.is_null() && !own.is_null() {
-            changes = Changes::between(&previous, own);
+            changes = Changes::between(&previous, own, zone);
             if changes.lines.is_empty() {
                 sentence.push(("Only its number and times changed".to_owned(), None));
             }
@@ -220,7 +221,7 @@ pub(crate) async fn show(v: &Visit) -> Answer {
     let cast = Cast::of(&snapshot, payloads.iter(), &status.open);
 
     let published = history.events.entries.iter().zip(&payloads);
-    let published = published.map(|(event, own)| Row::Published(Entry::of(event, own, &cast)));
+    let published = published.map(|(event, own)| Row::Published(Entry::of(event, own, &cast, &v.zone)));
     let refused = refused.iter().filter_map(|entry| match entry {
         Activity::Refused(refused) => Some(Row::Refused(refused)),
         Activity::Published(_) => None,

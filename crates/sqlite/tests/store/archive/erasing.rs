@@ -8,7 +8,7 @@ use storybus_core::ports::eraser::ErasureScope;
 use storybus_protocol::id::WorkspaceId;
 use storybus_sqlite::check;
 use storybus_testkit::executor::run;
-use storybus_testkit::suite::sample::Letter;
+use storybus_testkit::suite::sample::{self, Letter};
 
 use crate::archive::place::{Place, everything};
 
@@ -134,6 +134,27 @@ fn no_file_has_the_bytes_of_an_erased_story() {
             world.drain(&queue).await.len() + world.dead_letters(&queue).await.len(),
             40
         );
+        place.store.close().await;
+    });
+}
+
+#[test]
+fn no_file_has_the_bytes_of_a_deleted_workspace() {
+    run(async {
+        let place = Place::new();
+        let world = place.world();
+        let queue = world.queue().await;
+        for n in 0..30 {
+            world.send(&queue.workspace, &letter(n)).await;
+        }
+        assert!(traces(place.directory.path()).0 > 0);
+        let audit = sample::audit("tenant.delete", &[], world.now());
+        world.connections().delete(&queue.consumer, &audit).await.unwrap();
+        world.workspaces().delete(&queue.workspace, &audit).await.unwrap();
+        place.store.sweep().await.unwrap();
+        // It returns when the compactor has done all its work.
+        place.store.compact().await.unwrap();
+        assert_eq!(traces(place.directory.path()), (0, 0));
         place.store.close().await;
     });
 }
