@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use storybus_sender::ports::{Clock as _, SystemClock};
 use tokio::sync::{Notify, oneshot};
 use tokio::task::JoinHandle;
 
@@ -70,7 +71,7 @@ impl Newsroom {
     async fn tick(&self) {
         self.relays.iter().for_each(|it| it.clock.advance(TICK));
         self.db.outbox.advance(TICK);
-        tokio::time::sleep(Duration::from_millis(2)).await;
+        SystemClock.sleep(Duration::from_millis(2)).await;
         let mut counts = BTreeMap::<u32, usize>::new();
         for (story, number) in self.bus.all_published() {
             let count = counts.entry(story).or_default();
