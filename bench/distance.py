@@ -7,23 +7,18 @@ In FOLDER, run `npm install pg-boss@12` first. Both deliver the same snapshots t
 batches. The time is from the first attempt to the last settlement, as their own tables have it.
 """
 
-import contextlib
 import json
 import os
-import queue
-import socket
 import statistics
 import subprocess
 import sys
 import tempfile
-import threading
-import time
 import uuid
 from collections.abc import Callable
 from pathlib import Path
-from urllib.parse import urlsplit
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "tools"))
+from devtools.delay import distant
 from devtools.servers import postgres, postgres_program, serving
 
 PROGRAM, NODE_FOLDER = (Path(it).resolve() for it in sys.argv[1:3])
@@ -31,47 +26,6 @@ ROUNDS = int(sys.argv[3]) if len(sys.argv) > 3 else 3
 WORKER = (Path(__file__).parent / "peers/pg-boss.mjs").read_text()
 DELAYS = [0, 0.001, 0.020]
 MESSAGES, OF_ONE_STORY = 10_000, 500
-
-
-def in_background(work: Callable[..., None], *args: object) -> None:
-    """Runs a function in a thread that ends with the program."""
-    threading.Thread(target=work, args=args, daemon=True).start()
-
-
-def carry(source: socket.socket, sink: socket.socket, delay: float) -> None:
-    """Copies one direction of a connection, each part so much later."""
-    parts: queue.SimpleQueue[tuple[float, bytes]] = queue.SimpleQueue()
-
-    def send() -> None:
-        with contextlib.suppress(OSError):
-            for due, data in iter(parts.get, (0, b"")):
-                time.sleep(max(0, due - time.monotonic()))
-                sink.sendall(data)
-            sink.shutdown(socket.SHUT_WR)
-
-    in_background(send)
-    with contextlib.suppress(OSError):
-        while data := source.recv(1 << 20):
-            parts.put((time.monotonic() + delay, data))
-    parts.put((0, b""))
-
-
-def distant(server: str, delay: float) -> str:
-    """The address of the same server through a proxy that delays the requests."""
-    if not delay:
-        return server
-    port, listener = urlsplit(server).port, socket.create_server(("127.0.0.1", 0))
-
-    def accept() -> None:
-        while True:
-            client, database = listener.accept()[0], socket.create_connection(("127.0.0.1", port))
-            for it in client, database:
-                it.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            in_background(carry, client, database, delay)
-            in_background(carry, database, client, 0)
-
-    in_background(accept)
-    return server.replace(f":{port}", f":{listener.getsockname()[1]}")
 
 
 def sql(database: str, statement: str) -> str:
@@ -113,7 +67,9 @@ def relay(near: str, far: str, count: int, stories: int) -> float:
         f"('bus', '{key}', '{story}', '\\x{text.encode().hex()}')"
         for key, story, text in snapshots(count, stories)
     )
-    sql(near, f"INSERT INTO sender_log (target, key, order_group, payload) VALUES {values}; ANALYZE")
+    sql(
+        near, f"INSERT INTO sender_log (target, key, order_group, payload) VALUES {values}; ANALYZE"
+    )
     flags = ["--no-listen", "--until-empty", "--log=error", "--outbox", far]
     subprocess.check_output([str(PROGRAM), "relay", *flags])
     span = "max(finished_at) - min(first_attempt_at)"

@@ -6,58 +6,26 @@
 It needs PostgreSQL. A proxy adds 20 ms to each round trip to the distant database.
 """
 
-import asyncio
 import contextlib
 import json
 import sqlite3
 import subprocess
 import sys
 import tempfile
-import threading
 import time
 import uuid
 from collections.abc import Iterator
 from pathlib import Path
-from urllib.parse import urlsplit
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "tools"))
+from devtools.delay import distant
 from devtools.servers import postgres, postgres_program, serving
 
 PROGRAM = Path(sys.argv[1]).resolve()
 ROWS = int(sys.argv[2]) if len(sys.argv) > 2 else 10_000
-ONE_WAY_SECONDS = 0.01
+DELAY_SECONDS = 0.02
 SYSTEM = {"system_id": "demo-ncs", "system_type": "ncs"}
 TIME = "2026-10-05T07:10:00Z"
-
-
-async def pass_on_late(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-    chunks: asyncio.Queue[tuple[float, bytes]] = asyncio.Queue()
-
-    async def write() -> None:
-        while (chunk := await chunks.get())[1]:
-            await asyncio.sleep(chunk[0] - time.monotonic())
-            writer.write(chunk[1])
-        writer.close()
-
-    writing = asyncio.create_task(write())
-    with contextlib.suppress(OSError):
-        while data := await reader.read(1 << 20):
-            chunks.put_nowait((time.monotonic() + ONE_WAY_SECONDS, data))
-    chunks.put_nowait((0, b""))
-    await writing
-
-
-def distant(address: str) -> str:
-    """Starts a proxy that lives as long as this process, and returns the address through it."""
-    port, loop = urlsplit(address).port, asyncio.new_event_loop()
-
-    async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        from_server, to_server = await asyncio.open_connection("127.0.0.1", port)
-        await asyncio.gather(pass_on_late(reader, to_server), pass_on_late(from_server, writer))
-
-    proxy = loop.run_until_complete(asyncio.start_server(serve, "127.0.0.1", 0))
-    threading.Thread(target=loop.run_forever, daemon=True).start()
-    return address.replace(f":{port}", f":{proxy.sockets[0].getsockname()[1]}")
 
 
 def sql(outbox: str, script: str) -> str:
@@ -103,7 +71,7 @@ def drain(folder: str, outbox: str, address: str, inserts: Iterator[str]) -> tup
         began = time.monotonic()
         while sql(outbox, is_left) == "1" and relay.poll() is None:
             time.sleep(0.2)
-        took, status = time.monotonic() - began, Path(f"/proc/{relay.pid}/status").read_text()
+        took, status = (time.monotonic() - began, Path(f"/proc/{relay.pid}/status").read_text())
         relay.terminate()
     for table in "sender_log", "storybus_saves":
         if sql(outbox, f"SELECT count(*) FROM {table} WHERE state <> 'delivered'") != "0":
@@ -135,7 +103,7 @@ def main() -> None:
         file, database = f"{folder}/outbox.db", f"{server}/postgres"
         compare("SQLite", folder, file, file)
         compare("PostgreSQL", folder, database, database)
-        compare("PostgreSQL at 20 ms", folder, database, distant(database))
+        compare("PostgreSQL at 20 ms", folder, database, distant(database, DELAY_SECONDS))
 
 
 if __name__ == "__main__":

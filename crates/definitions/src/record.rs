@@ -16,7 +16,7 @@ use super::registry::{Existing, Kind, name};
 /// In place of a digest: the setting counts as edited, whatever the file says.
 const UNKNOWN: &str = "";
 
-/// What was last applied of each workspace and client.
+/// The last applied definition of each workspace and client.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Applied {
     /// Those of the last start's file in its order, and then the others. A workspace comes before its clients.

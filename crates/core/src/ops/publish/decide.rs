@@ -257,7 +257,7 @@ pub(super) fn reused() -> Refusal {
             .at("/message_id")
 }
 
-/// `409 message_id.reused`, while nobody knows whether the first message has gone out.
+/// `409 message_id.reused`, while it is unknown whether the first message was published.
 fn reused_before_confirmation() -> Refusal {
     let why = "this message_id was already used with different content; a new timestamp counts as different. \
         That publish has not finished, so consumers may lack it: send the original bytes again. \

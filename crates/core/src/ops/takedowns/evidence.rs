@@ -36,7 +36,7 @@ pub(super) enum Outcome {
 /// have left its queue.
 pub(super) type DrainedUntil = HashMap<ConnectionId, Millis>;
 
-/// What is known of one story's takedowns.
+/// The traces and deletions of one story's takedowns.
 pub(super) struct Evidence<'a> {
     traces: HashMap<MessageId, Vec<QueueTrace>>,
     /// When a dead letter of a message was last deleted for a consumer.

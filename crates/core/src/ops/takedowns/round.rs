@@ -25,7 +25,7 @@ use crate::ports::{Memo, StoreError};
 const PATIENCE: Duration = Duration::from_mins(15);
 /// How many entries or queues are examined at a time.
 const AT_ONCE: usize = 16;
-/// The shortest pause before the round repeats a job of its own that has not delivered a blank takedown.
+/// The shortest pause before the round repeats a job that has not delivered a blank takedown.
 const JOB_PAUSE: Duration = Duration::from_secs(5);
 
 /// What a round reads once for a workspace.
@@ -382,7 +382,7 @@ fn advance(
 }
 
 /// Whether a job will not deliver the blank takedown that it was asked for. The round waits longer
-/// after each job of its own that has failed to.
+/// after each of its jobs that has failed.
 fn has_given_up(job: Option<&Job>, lacking_since: Millis, now: Millis) -> bool {
     let Some(job) = job else {
         return true;

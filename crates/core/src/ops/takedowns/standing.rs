@@ -22,7 +22,7 @@ use crate::ports::{StoreError, Stories};
 /// A message reaches the topic at most this long after the time that its record calls its publication.
 const PUBLICATION_TAKES: Duration = Duration::from_secs(1);
 
-/// A story whose takedown stands.
+/// A story that is taken down.
 #[derive(Debug, Clone)]
 pub(crate) struct TakenDown {
     pub(crate) key: StoryKey,

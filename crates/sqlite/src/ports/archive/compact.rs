@@ -3,12 +3,9 @@
 //! It changes the database only through small commands of the applier, each a whole step, so that a crash leaves the state before
 //! or after one. It waits for each command before it sends the next: under load it gets no more than its share.
 
-use std::pin::pin;
+use std::sync::Weak;
 use std::sync::atomic::Ordering;
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
-use std::sync::{Arc, Weak};
-use std::task::{Context, Poll, Wake, Waker};
-use std::thread::{self, Thread};
 use std::time::Duration;
 
 use rusqlite::Connection;
@@ -112,20 +109,12 @@ impl Orders {
 }
 
 /// Waits for the writer on this thread, which has no runtime.
-fn block_on<T>(future: impl Future<Output = T>) -> T {
-    struct Unpark(Thread);
-    impl Wake for Unpark {
-        fn wake(self: Arc<Self>) {
-            self.0.unpark();
-        }
-    }
-    let (waker, mut future) = (Waker::from(Arc::new(Unpark(thread::current()))), pin!(future));
-    loop {
-        match future.as_mut().poll(&mut Context::from_waker(&waker)) {
-            Poll::Ready(value) => return value,
-            Poll::Pending => thread::park(),
-        }
-    }
+fn wipe_logs(inner: &Inner) -> Result<(), StoreError> {
+    let runtime = tokio::runtime::Builder::new_current_thread().build();
+    let runtime = runtime.map_err(|error| StoreError::Unavailable {
+        reason: format!("cannot wait for the writer: {error}"),
+    })?;
+    runtime.block_on(inner.writer.wipe_logs())
 }
 
 fn work(
@@ -146,7 +135,7 @@ fn work(
     // The sweeper runs in the applier, which cannot wait for the writer.
     let wants_wipe = &inner.status.wants_wipe;
     if wants_wipe.swap(false, Ordering::Relaxed) {
-        block_on(inner.writer.wipe_logs()).inspect_err(|_| wants_wipe.store(true, Ordering::Relaxed))?;
+        wipe_logs(&inner).inspect_err(|_| wants_wipe.store(true, Ordering::Relaxed))?;
     }
     archiving.compact(tail)?;
     archiving.index()?;
