@@ -179,6 +179,19 @@ on_both! {
         assert_eq!(it.headlines().await[5..], ["KILLED Live"; 5]);
     }
 
+    async fn a_kill_with_an_invalid_system_keeps_its_own_system_id(db) {
+        let mut it = SaveFixture::new(&db, &db.outbox).await;
+        it.program.run(&insert("a", state("a", "Live")).replace("demo-ncs", "legal")).await;
+        it.program.run(&insert("a", kill("a", "Gone")).replace(r#""ncs""#, r#""cms""#)).await;
+        it.deliver_all().await;
+        assert_eq!(it.headlines().await, ["PLANNED Live", "KILLED Live"]);
+        let [last] = &it.program.texts("SELECT snapshot FROM sender_stories").await[..] else {
+            unreachable!("one story");
+        };
+        let last: Value = serde_json::from_str(last).expect("JSON");
+        assert_eq!(last["originating_system"]["system_id"], "demo-ncs");
+    }
+
     async fn after_a_400_only_a_kill_is_built_again(db) {
         let mut it = SaveFixture::new(&db, &db.outbox).await;
         it.save(&state("a", "Live")).await;

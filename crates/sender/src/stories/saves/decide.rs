@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
-use serde_json::Value;
+use serde_json::{Value, json};
 use storybus_protocol::time::Millis;
 use storybus_protocol::{StoryType, rule};
 
@@ -176,9 +176,12 @@ fn end_snapshot(
     random: &dyn Random,
 ) -> Result<Option<Built>, SaveError> {
     let state = ended(last.parsed.payload.clone(), takedown);
-    let build = |system| next_snapshot(save, Some(last), &state, system, random);
-    // The fault may be in the row's system.
-    build(&save.system().unwrap_or_default()).or_else(|_| build(&last.parsed.originating_system))
+    let build = |system: &Value| next_snapshot(save, Some(last), &state, system, random);
+    // The fault may be in the row's system. The last snapshot's is the last resort, because it may be another producer's.
+    let system = save.system().unwrap_or_default();
+    build(&system)
+        .or_else(|_| build(&json!({"system_id": system["system_id"], "system_type": "custom"})))
+        .or_else(|_| build(&last.parsed.originating_system))
 }
 
 fn ended(mut state: Members, takedown: StoryType) -> Members {
