@@ -163,7 +163,8 @@ on_both! {
         let answer = Arc::new(Notify::new());
         bus.fail_at(id_of(20, 1), Fault::Late(answer.clone(), Box::new(Fault::None)));
         let limits = Limits { timeout: Duration::from_secs(60), ..Limits::default() };
-        let slow = relay(&db, &bus, &db.clock).concurrency(1).limits(limits).until_empty();
+        let slow = relay(&db, &bus, &db.clock).concurrency(1).limits(limits);
+        let (stop, stopped) = oneshot::channel();
         let watch = async {
             until(|| bus.all_published().len() == 20).await;
             while count(&db, "lease_owner IS NOT NULL").await < 5 {
@@ -175,9 +176,10 @@ on_both! {
             }
             drain(&db, &bus).await;
             assert_eq!(bus.all_published().len(), 60);
+            stop.send(()).unwrap();
             answer.notify_one();
         };
-        tokio::join!(slow.run(std::future::pending()), watch).0.unwrap();
+        tokio::join!(slow.run(async { stopped.await.unwrap() }), watch).0.unwrap();
         assert_eq!(count(&db, "state = 'delivered' AND attempts = 1").await, 60);
     }
 }
