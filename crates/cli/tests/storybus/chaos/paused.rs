@@ -44,6 +44,8 @@ pub(crate) async fn wakes_up_after_another_took_over(home: &Home, url: &str) {
         .await;
     stopped.signal(Signal::STOP);
     proxy.set(Mode::Fair);
+    let claims = "SELECT count(*) FROM sender_log WHERE lease_owner IS NOT NULL";
+    let claims = usize::try_from(desk.number(claims).await).expect("a count");
     let end_leases = "UPDATE sender_log SET lease_until = last_attempt_at, due_at = last_attempt_at
         WHERE state = 'pending' AND lease_owner IS NOT NULL";
     desk.run(end_leases).await;
@@ -62,7 +64,11 @@ pub(crate) async fn wakes_up_after_another_took_over(home: &Home, url: &str) {
     assert_eq!(desk.rows().await, rows);
     let told = std::fs::read_to_string(home.path("stopped.log")).expect("its log");
     let taken_over = told.matches("has taken this message over").count();
-    assert_eq!(taken_over, STORIES as usize, "it found that its leases were over");
+    // Until it notices the stop, it also sends the followers of its runs.
+    assert!(
+        (STORIES as usize..=claims).contains(&taken_over),
+        "it found that {taken_over} of {claims} leases were over"
+    );
     assert!(other.stop().await.success());
     assert_eq!(desk.rows().await, rows);
     consumer::assert_delivered_once(&bus, &desk.written().await).await;

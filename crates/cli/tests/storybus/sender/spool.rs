@@ -355,7 +355,12 @@ fn killed_again_and_again_it_loses_and_doubles_nothing() {
         wait_long("files in done/", || done() >= enough);
         running.kill();
     }
+    // The killed relays may have left no work, and a signal before its start would end this one without a code.
+    fs::write(home.path("log"), "").unwrap();
     let mut running = relay(&home, &words);
+    wait_long("its start", || {
+        home.read("log").contains(r#""message":"relaying""#)
+    });
     wait_long("the last file", || done() >= 120);
     nothing_under_way(&home);
     assert_eq!(running.stop(), 0);
