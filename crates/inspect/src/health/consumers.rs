@@ -11,7 +11,7 @@ use storybus_protocol::finding::{FindingCause, Subject};
 use storybus_protocol::health::{Health, Oldest};
 
 use super::diagnose::{ConsumerEvidence, diagnose};
-use super::outcomes::Outcomes;
+use super::outcomes::DeliveryOutcomes;
 use super::stall::QueueFront;
 use super::{evidence, failing};
 use crate::reader::Reader;
@@ -97,7 +97,7 @@ impl Reader {
         }
         let (pushed, now) = (endpoint.as_ref().zip(push.as_ref()), self.ports().clock.now());
         let has_backlog = queue.visible + queue.in_flight > 0;
-        let mut outcomes = Outcomes::default();
+        let mut outcomes = DeliveryOutcomes::default();
         if has_backlog {
             let read = self.outcomes(&key, &evidence, endpoint.as_ref());
             outcomes = read.await.map_err(refused)?;

@@ -18,9 +18,9 @@ use storybus_protocol::push::{PushState, PushStatus};
 
 use super::evidence::{Evidence, RUNNING_WITHIN};
 use super::finding::{ConsumerFacts, finding};
-use super::outcomes::Outcomes;
+use super::outcomes::DeliveryOutcomes;
 use super::pace;
-use super::stall::{Backlog, QueueFront};
+use super::stall::{QueueBacklog, QueueFront};
 
 /// All that is known about a consumer.
 pub(super) struct ConsumerEvidence<'a> {
@@ -32,7 +32,7 @@ pub(super) struct ConsumerEvidence<'a> {
     pub(super) recorded: &'a Evidence,
     pub(super) push: Option<(&'a EndpointState, &'a PushStatus)>,
     pub(super) failing: Option<&'a FailingMessage>,
-    pub(super) outcomes: &'a Outcomes,
+    pub(super) outcomes: &'a DeliveryOutcomes,
     /// It is read only if messages are late.
     pub(super) flow: Option<QueueFlow>,
     pub(super) is_demo: bool,
@@ -136,7 +136,7 @@ impl ConsumerEvidence<'_> {
 
     /// Whether its messages have waited for too long.
     pub(super) fn is_late(&self, now: Millis) -> bool {
-        let backlog = Backlog {
+        let backlog = QueueBacklog {
             consumer: self.consumer,
             queue: self.queue,
             front: self.front,

@@ -12,7 +12,7 @@ use storybus_protocol::id::MessageId;
 use storybus_protocol::push::PushState;
 
 use super::evidence::Evidence;
-use super::outcomes::{FAILURES_OF_OUTAGE, Outcomes};
+use super::outcomes::{DeliveryOutcomes, FAILURES_OF_OUTAGE};
 use super::stall::longest_first_receive;
 use crate::reader::Reader;
 
@@ -28,7 +28,7 @@ fn active(client: &Connection) -> Option<&Consumer> {
 pub(super) fn pulled(
     client: &Connection,
     message: &QueuedMessage,
-    outcomes: &Outcomes,
+    outcomes: &DeliveryOutcomes,
     now: Millis,
 ) -> Option<FailingMessage> {
     let longest = longest_first_receive(active(client)?);
@@ -55,7 +55,7 @@ impl Reader {
         queue: &QueueKey,
         recorded: &Evidence,
         endpoint: Option<&EndpointState>,
-    ) -> Result<Outcomes, StoreError> {
+    ) -> Result<DeliveryOutcomes, StoreError> {
         let ports = self.ports();
         let (events, mut failures) = futures::try_join!(
             ports.queue_control.events(queue),
@@ -63,7 +63,7 @@ impl Reader {
         )?;
         let now = ports.clock.now();
         failures.retain(|at| at.until(now) < FLOW_HISTORY);
-        let mut outcomes = Outcomes {
+        let mut outcomes = DeliveryOutcomes {
             successes: [&events.successes[..], &recorded.acknowledgments].concat(),
             exact_since: events.successes_since,
             failures,
@@ -85,7 +85,7 @@ impl Reader {
         &self,
         client: &Connection,
         queue: &QueueKey,
-        (endpoint, outcomes): (&EndpointState, &Outcomes),
+        (endpoint, outcomes): (&EndpointState, &DeliveryOutcomes),
         message_id: MessageId,
     ) -> Result<Option<FailingMessage>, StoreError> {
         let Some(push) = active(client)

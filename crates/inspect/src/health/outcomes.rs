@@ -21,7 +21,7 @@ const ATTEMPT_UNDER_WAY: Duration = Duration::from_secs(20);
 
 /// A consumer's recent successes and failures.
 #[derive(Default)]
-pub(super) struct Outcomes {
+pub(super) struct DeliveryOutcomes {
     /// The times of some successes, in any order.
     pub(super) successes: Vec<Millis>,
     /// Since when the last success is known exactly. Without it, each recorded success may hide others of the next
@@ -33,7 +33,7 @@ pub(super) struct Outcomes {
     pub(super) redelivered: Vec<(MessageId, RedeliveryTimes)>,
 }
 
-impl Outcomes {
+impl DeliveryOutcomes {
     pub(super) fn last_success(&self) -> Option<Millis> {
         self.successes.iter().copied().max()
     }

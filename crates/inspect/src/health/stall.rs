@@ -27,7 +27,7 @@ pub(super) struct QueueFront {
 }
 
 /// The evidence of how long a consumer's messages have waited.
-pub(super) struct Backlog<'a> {
+pub(super) struct QueueBacklog<'a> {
     pub(super) consumer: &'a Consumer,
     pub(super) queue: &'a QueueStatus,
     pub(super) front: QueueFront,
@@ -43,7 +43,7 @@ pub(super) fn longest_first_receive(consumer: &Consumer) -> Duration {
     consumer.working_time().max(SHORTEST_PATIENCE)
 }
 
-impl Backlog<'_> {
+impl QueueBacklog<'_> {
     pub(super) fn is_late(&self, now: Millis) -> bool {
         if self.queue.visible + self.queue.in_flight == 0 {
             return false;

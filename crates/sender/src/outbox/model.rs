@@ -13,7 +13,7 @@ use super::write::Position;
 use super::{Confirmed, EnqueueError, Enqueued, Filter, OperatorError, Outbox, RowChanges, State};
 use crate::answer::{About, Answer, Left, Outcome, Retry};
 use crate::message::{Group, Key, Message, PayloadHash, Target};
-use crate::relay::attempt::settle;
+use crate::relay::results::settle;
 use crate::relay::{Policy, Verdict};
 
 const KEYS: usize = 7;

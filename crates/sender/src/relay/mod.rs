@@ -7,7 +7,7 @@
 //! [`Relay::run`] goes on until it is stopped; [`Relay::send`] sends given messages, with what stands in line before them, and ends.
 //! [`Policy`] says what becomes of a message, [`Limits`] how one call is repeated, an [`Observer`] hears of each attempt.
 
-pub(crate) mod attempt;
+mod attempt;
 mod drain;
 mod observer;
 mod pace;
@@ -16,6 +16,7 @@ mod policy;
 mod probe;
 mod republish;
 mod resend;
+pub(crate) mod results;
 mod run;
 #[cfg(feature = "validate")]
 mod saves;
@@ -64,7 +65,7 @@ pub struct Relay {
     limits: Limits,
     concurrency: usize,
     bytes: u64,
-    /// What was asked for.
+    /// The length of a lease that the caller has set.
     asked_lease: Duration,
     poll: Duration,
     restore_check: Duration,

@@ -8,7 +8,7 @@
 //! 3. A consumer that works is not called blocked or stalled, and one whose handler hangs is not stalled.
 //! 4. During an outage the views say that nothing succeeds, and during a catch-up that the queue shrinks.
 //! 5. Only a consumer that succeeds, and whose queue shrinks, is said to catch up. A catch-up does not flicker.
-//! 6. Only a consumer that succeeds is told to work faster, and one that is overloaded is.
+//! 6. Only a consumer that succeeds gets the advice to work faster, and one that is overloaded is.
 //! 7. The advice ends the wait that an endpoint has asked for.
 //! 8. No lasting fault goes unreported.
 

@@ -23,7 +23,7 @@ const COUNTS_LAG: Duration = Duration::from_secs(60);
 /// How old [a measured age](crate::ports::QueueControl::measured_age) can be.
 const MEASURED_AGE_LAG: Duration = Duration::from_secs(6 * 60);
 
-/// What has become of a delivery.
+/// The state of a delivery.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Outcome {
     Acknowledged,

@@ -60,7 +60,7 @@ use serde::Serialize;
 use storybus_client::resend::KnownRestore;
 use storybus_protocol::time::Millis;
 
-use self::survey::{Survey, SurveyResult};
+use self::survey::{BacklogSurvey, SurveyResult};
 use super::conn::{Arg, Conn, Reply, Sql, Statement};
 use super::enqueue::parse_state;
 use super::evidence::{self, NewEvidence};
@@ -397,8 +397,8 @@ pub(crate) async fn step(
 
     // What the step needs to know for its claims shares a round trip with the results.
     let looks_early = step.selection.is_none() && !step.is_row_by_row && !step.claim_requests.is_empty();
-    let survey = looks_early.then(|| Survey::new(step.claim_requests, now));
-    let early_reads = survey.as_ref().map(Survey::statements).unwrap_or_default();
+    let survey = looks_early.then(|| BacklogSurvey::new(step.claim_requests, now));
+    let early_reads = survey.as_ref().map(BacklogSurvey::statements).unwrap_or_default();
     let (receipts, replies) = settle(conn, step, now, &early_reads, &mut outcome).await?;
 
     // Only an operator can say that the database was restored without a sign.
@@ -425,7 +425,7 @@ pub(crate) async fn step(
         None => {
             let found = match survey.filter(|_| outcome.rewound == 0) {
                 Some(survey) => survey.read(replies)?,
-                None => Survey::default().read(vec![conn.reply(&targets::TARGETS, &[]).await?])?,
+                None => BacklogSurvey::default().read(vec![conn.reply(&targets::TARGETS, &[]).await?])?,
             };
             claim_due(conn, step, &requests, now, found, &mut outcome).await?;
         }

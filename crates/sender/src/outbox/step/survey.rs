@@ -12,7 +12,7 @@ use super::targets::{self, TARGETS, TargetBacklog};
 
 /// The reads. By default, it only asks which targets have work.
 #[derive(Default)]
-pub(super) struct Survey<'a> {
+pub(super) struct BacklogSurvey<'a> {
     looks: Vec<(&'a str, FirstLook<'a>)>,
 }
 
@@ -22,7 +22,7 @@ pub(super) struct SurveyResult {
     pub(super) due: HashMap<String, Vec<Row>>,
 }
 
-impl<'a> Survey<'a> {
+impl<'a> BacklogSurvey<'a> {
     pub(super) fn new(requests: &[ClaimRequest<'a>], now: Millis) -> Self {
         let busy = requests.iter().filter(|it| it.is_busy && !it.prefers_newest);
         let looks = busy.map(|it| (it.target, FirstLook::new(it, now))).collect();

@@ -41,7 +41,7 @@ use futures::future::FusedFuture;
 
 use self::database::LONGEST_PAUSE;
 use self::recovery::RecoveryFailure;
-use self::requests::{Requests, a_quarter};
+use self::requests::{LoopRequests, a_quarter};
 use self::restore_watch::RestoreWatch;
 use self::state::LoopState;
 use self::wait::{gather_after, rest_after};
@@ -64,7 +64,7 @@ struct Run<'a> {
     stop: Pin<&'a mut (dyn FusedFuture<Output = ()> + Send + 'a)>,
     /// Whether the run claims nothing more, and ends when its attempts are settled.
     stopping: bool,
-    requests: Requests<'a>,
+    requests: LoopRequests<'a>,
     state: LoopState,
     watches: DatabaseWatch,
     recovery_failure: Option<RecoveryFailure>,
@@ -112,7 +112,7 @@ impl Relay {
             watches: DatabaseWatch::default(),
             recovery_failure: None,
             drain: DrainProgress::default(),
-            requests: Requests::new(self, &signals),
+            requests: LoopRequests::new(self, &signals),
             state: LoopState {
                 traffic: traffic.collect(),
                 ..LoopState::default()

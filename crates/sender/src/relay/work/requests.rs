@@ -25,7 +25,7 @@ pub(super) fn a_quarter(window: usize) -> usize {
     window / 4
 }
 
-pub(super) struct Requests<'a> {
+pub(super) struct LoopRequests<'a> {
     relay: &'a Relay,
     pub(super) signals: &'a LoopSignals,
     /// The attempts, probes and restore checks that have not ended.
@@ -34,7 +34,7 @@ pub(super) struct Requests<'a> {
     waiting: BTreeMap<String, VecDeque<WaitingRun<'a>>>,
 }
 
-impl<'a> Requests<'a> {
+impl<'a> LoopRequests<'a> {
     pub(super) fn new(relay: &'a Relay, signals: &'a LoopSignals) -> Self {
         Self {
             relay,

@@ -9,7 +9,7 @@ use storybus_protocol::{StoryType, rule};
 
 use super::ids::{SnapshotIdRandom, event_id};
 use super::merge::{merge, story_type};
-use super::save::{Save, SaveReason};
+use super::save::{SaveReason, SaveRow};
 use super::story::{AcceptedSnapshot, KnownStory};
 use super::{ENDED_LAST_SNAPSHOT, SUPERSEDED};
 use crate::envelope::{Built, Draft};
@@ -74,7 +74,7 @@ impl Clock for SaveClock {
 
 /// Decides on a story's next save. The caller stores `story` after [`BuildStep::Enqueue`] and [`BuildStep::Finish`].
 pub(super) fn build(
-    save: &Save,
+    save: &SaveRow,
     story: &mut KnownStory,
     on_bus: BusSnapshot,
     now: Millis,
@@ -143,19 +143,23 @@ fn ended_last_snapshot(fault: &str) -> SaveReason {
 }
 
 /// Whether the outbox and the bus may both have forgotten that they have had this save.
-fn is_old(save: &Save, now: Millis) -> bool {
+fn is_old(save: &SaveRow, now: Millis) -> bool {
     save.created_at.plus(MEMORY) < now
 }
 
 /// Whether the save's own system has saved this snapshot later. A time in the future is a mistake, and proves nothing.
-fn is_older(save: &Save, last: &AcceptedSnapshot, now: Millis) -> bool {
+fn is_older(save: &SaveRow, last: &AcceptedSnapshot, now: Millis) -> bool {
     save.system().is_ok_and(|system| last.is_from(&system))
         && last
             .saved_at()
             .is_some_and(|at| save.created_at < at && at <= now)
 }
 
-fn build_snapshot(save: &Save, story: &mut KnownStory, random: &dyn Random) -> Result<BuildStep, SaveReason> {
+fn build_snapshot(
+    save: &SaveRow,
+    story: &mut KnownStory,
+    random: &dyn Random,
+) -> Result<BuildStep, SaveReason> {
     let (StoryState(state), system) = (save.story_state()?, save.system()?);
     let last = story.snapshot.as_ref();
     let merged = last.map(|last| merge(&story.last_state, &state, &last.parsed.payload));
@@ -170,7 +174,7 @@ fn build_snapshot(save: &Save, story: &mut KnownStory, random: &dyn Random) -> R
 }
 
 fn end_snapshot(
-    save: &Save,
+    save: &SaveRow,
     last: &AcceptedSnapshot,
     takedown: StoryType,
     random: &dyn Random,
@@ -191,7 +195,7 @@ fn ended(mut state: Members, takedown: StoryType) -> Members {
 }
 
 fn next_snapshot(
-    save: &Save,
+    save: &SaveRow,
     last: Option<&AcceptedSnapshot>,
     state: &Members,
     system: &Value,
@@ -207,7 +211,7 @@ fn next_snapshot(
 
 /// An event adopts nothing: after a reset, the bus still shows the snapshot that the next save must not follow.
 fn build_event(
-    save: &Save,
+    save: &SaveRow,
     story: &KnownStory,
     on_bus: BusSnapshot,
     now: Millis,
@@ -258,7 +262,7 @@ pub(super) enum SettleStep {
 }
 
 /// Decides on a save whose message has another state by now, or is gone. The caller stores `story` afterwards.
-pub(super) fn settle(save: &Save, message: Option<SentMessage>, story: &mut KnownStory) -> SettleStep {
+pub(super) fn settle(save: &SaveRow, message: Option<SentMessage>, story: &mut KnownStory) -> SettleStep {
     let Some(message) = message else {
         // It was purged, and may have been delivered.
         story.is_stale = true;
@@ -310,7 +314,7 @@ pub(super) fn settle(save: &Save, message: Option<SentMessage>, story: &mut Know
     SettleStep::Become(state, message.reason)
 }
 
-fn note_delivery(save: &Save, envelope: Vec<u8>, story: &mut KnownStory) {
+fn note_delivery(save: &SaveRow, envelope: Vec<u8>, story: &mut KnownStory) {
     story.snapshot = String::from_utf8(envelope).ok().and_then(AcceptedSnapshot::parse);
     if let Ok(StoryState(state)) = save.story_state() {
         story.last_state = state;

@@ -41,7 +41,7 @@ impl From<SaveError> for SaveReason {
 }
 
 /// The fields are the columns of the same names.
-pub(super) struct Save {
+pub(super) struct SaveRow {
     pub(super) id: i64,
     pub(super) save_key: String,
     pub(super) story_id: String,
@@ -64,7 +64,7 @@ struct StoryMembers {
     story_type: Option<Value>,
 }
 
-impl Save {
+impl SaveRow {
     pub(super) fn is_event(&self) -> bool {
         self.message_type != SNAPSHOT_TYPE
     }

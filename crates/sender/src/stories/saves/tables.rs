@@ -7,7 +7,7 @@ use serde_json::json;
 use storybus_protocol::time::Millis;
 
 use super::decide::SentMessage;
-use super::save::{Save, SaveReason};
+use super::save::{SaveReason, SaveRow};
 use super::story::{AcceptedSnapshot, KnownStory};
 use crate::message::Target;
 use crate::outbox::extension::{Arg, Row, Sql};
@@ -129,7 +129,7 @@ static DELETE_MESSAGES: LazyLock<Sql> =
 
 /// A save with all that a decision needs.
 pub(super) struct LoadedSave {
-    pub(super) save: Save,
+    pub(super) save: SaveRow,
     pub(super) story: KnownStory,
     pub(super) message: Option<SentMessage>,
 }
@@ -221,7 +221,7 @@ impl SaveTables<'_> {
     }
 
     fn read(&self, row: &Row) -> Result<LoadedSave, OutboxError> {
-        let save = Save {
+        let save = SaveRow {
             id: row.int(0)?,
             save_key: row.text(1)?,
             story_id: row.text(2)?,

@@ -8,7 +8,7 @@ use std::collections::HashMap;
 use storybus_protocol::time::Millis;
 
 use super::decide::{BuildStep, BusSnapshot, SettleStep, build, settle};
-use super::save::{Save, SaveReason};
+use super::save::{SaveReason, SaveRow};
 use super::tables::{LoadedSave, SaveTables, SaveUpdate, UNSETTLED};
 use super::{INVALID_ROW, SaveStep};
 use crate::message::{Message, Target};
@@ -211,7 +211,7 @@ impl SaveTransaction<'_> {
         rounds.run(conn, tasks).await.map_err(|(_, error)| error)
     }
 
-    fn update(&mut self, save: Save, state: SaveState, reason: Option<SaveReason>) -> SaveUpdate {
+    fn update(&mut self, save: SaveRow, state: SaveState, reason: Option<SaveReason>) -> SaveUpdate {
         let (rule, detail) = reason.map(|it| (it.rule, it.detail)).unzip();
         let result = SaveResult {
             save_key: save.save_key,
