@@ -9,8 +9,6 @@ use crate::relay::attempt::FinishedAttempt;
 
 /// The most messages that a step claims ahead. It holds the relays' lock meanwhile.
 const MAX_AHEAD_IN_A_STEP: usize = 2_000;
-/// The most that are claimed ahead at all on SQLite, where a step also holds up the application's writes.
-const MAX_AHEAD_ON_A_FILE: usize = 64;
 /// The most runs with followers that a bus has at a time. Each is a request, and a new AWS account has ten Lambda instances.
 const MAX_RUNS: usize = 4;
 /// A bus on AWS publishes a run's messages one after another, within the time limit of one request.
@@ -25,10 +23,9 @@ impl Relay {
         now: Duration,
     ) -> Vec<ClaimRequest<'_>> {
         let bytes_per_target = self.bytes / u64::try_from(self.transports.len().max(1)).unwrap_or(1);
-        let max_ahead = match self.outbox.file() {
-            Some(_) => MAX_AHEAD_ON_A_FILE,
-            None => usize::MAX,
-        };
+        // On SQLite, each step holds up the application's writes. So steps stay small, and leave it the bus's time.
+        let is_on_a_file = self.outbox.file().is_some();
+        let max_runs = if is_on_a_file { 1 } else { MAX_RUNS };
         self.transports
             .iter()
             .filter_map(|(target, transport)| {
@@ -49,8 +46,9 @@ impl Relay {
                 let free_slots = concurrency.saturating_sub(taken);
                 // A claim is a doubt after a crash. Only a bus is sure to recognise the retry, and to keep a run in order.
                 let (ahead, max_followers) = match transport.bus() {
+                    Some(_) if is_on_a_file => (0, traffic.share_of(MAX_FOLLOWERS)),
                     Some(_) => (
-                        traffic.claims_ahead(now, state.last_step).min(max_ahead),
+                        traffic.claims_ahead(now, state.last_step),
                         traffic.share_of(MAX_FOLLOWERS),
                     ),
                     None => (0, 0),
@@ -63,7 +61,7 @@ impl Relay {
                     free_slots,
                     is_busy: count > 0,
                     max_runs: if max_followers > 0 {
-                        MAX_RUNS.saturating_sub(traffic.runs)
+                        max_runs.saturating_sub(traffic.runs)
                     } else {
                         0
                     },

@@ -44,8 +44,7 @@ impl Run<'_> {
                 let has_news =
                     !self.state.finished_probes.is_empty() || !self.state.restore_checks.is_empty();
                 // Few large steps cost a near database much less than many small ones.
-                let can_wait =
-                    gather == GATHER && relay.outbox.file().is_none() && self.state.has_work_left();
+                let can_wait = gather == GATHER && self.state.has_work_left();
                 if (over && running == 0) || (finished > 0 && enough && !can_wait) || has_news {
                     return;
                 }

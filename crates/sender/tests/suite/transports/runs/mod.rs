@@ -116,70 +116,86 @@ on_both! {
         assert_eq!(bus.request_sizes(), [1, 49, 50, 20]);
         assert_eq!(db.show(&id_of(1, 121)).await.unsure_since, None);
     }
+}
 
-    async fn claims_that_wait_are_given_back_untouched_at_a_stop_or_a_throttle(db) {
-        for (first, is_throttled) in [(1, false), (1001, true)] {
-            let bus = ModelBus::start().await;
-            enqueue(&db, (first..first + 300).map(|story| message(story, 1))).await;
-            let answer = Arc::new(Notify::new());
-            let fault = match is_throttled {
-                true => Fault::Throttled,
-                false => Fault::None,
-            };
-            bus.fail_at(id_of(first + 100, 1), Fault::Late(answer.clone(), Box::new(fault)));
-            let relay = relay(&db, &bus, &db.clock).concurrency(1);
-            let (stop, stopped) = oneshot::channel();
-            let watch = async {
-                until(|| bus.all_published().len() >= 100 && bus.request_sizes().len() > 100).await;
-                while count(&db, "lease_owner IS NOT NULL").await < 10 {
-                    db.outbox.wake();
-                }
-                if is_throttled {
-                    answer.notify_one();
-                    while count(&db, "lease_owner IS NOT NULL").await > 0 {}
-                }
-                stop.send(()).unwrap();
-                while count(&db, "lease_owner IS NOT NULL").await > 1 {}
-                answer.notify_one();
-            };
-            let (ended, ()) = tokio::join!(relay.run(async { stopped.await.unwrap() }), watch);
-            ended.unwrap();
-
-            let is_touched = "attempts > 0 OR rounds_since IS NOT NULL OR unsure_since IS NOT NULL OR lease_owner IS NOT NULL";
-            let touched = count(&db, &format!("state = 'pending' AND ({is_touched})")).await;
-            assert_eq!((touched, bus.request_sizes().len()), (i64::from(is_throttled), 101));
-            let last = db.show(&id_of(first + 102, 1)).await;
-            assert_eq!((last.state, last.last_attempt_at), (State::Pending, None));
-
-            db.end_pause(Duration::from_secs(5));
-            drain(&db, &bus).await;
-            assert_eq!(bus.all_published().len(), 300);
-        }
-    }
-
-    async fn claims_that_wait_behind_a_slow_request_go_to_another_relay_after_ten_seconds(db) {
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn claims_that_wait_are_given_back_untouched_at_a_stop_or_a_throttle() {
+    let db = Db::postgres().await;
+    for (first, is_throttled) in [(1, false), (1001, true)] {
         let bus = ModelBus::start().await;
-        enqueue(&db, (1..=60).map(|story| message(story, 1))).await;
+        enqueue(&db, (first..first + 300).map(|story| message(story, 1))).await;
         let answer = Arc::new(Notify::new());
-        bus.fail_at(id_of(20, 1), Fault::Late(answer.clone(), Box::new(Fault::None)));
-        let limits = Limits { timeout: Duration::from_secs(60), ..Limits::default() };
-        let slow = relay(&db, &bus, &db.clock).concurrency(1).limits(limits);
+        let fault = match is_throttled {
+            true => Fault::Throttled,
+            false => Fault::None,
+        };
+        bus.fail_at(
+            id_of(first + 100, 1),
+            Fault::Late(answer.clone(), Box::new(fault)),
+        );
+        let relay = relay(&db, &bus, &db.clock).concurrency(1);
         let (stop, stopped) = oneshot::channel();
         let watch = async {
-            until(|| bus.all_published().len() == 20).await;
-            while count(&db, "lease_owner IS NOT NULL").await < 5 {
-                db.advance(Duration::from_millis(10));
+            until(|| bus.all_published().len() >= 100 && bus.request_sizes().len() > 100).await;
+            while count(&db, "lease_owner IS NOT NULL").await < 10 {
+                db.outbox.wake();
             }
-            db.advance(Duration::from_secs(10));
-            while count(&db, "lease_owner IS NOT NULL").await > 1 {
-                db.advance(Duration::from_millis(10));
+            if is_throttled {
+                answer.notify_one();
+                while count(&db, "lease_owner IS NOT NULL").await > 0 {}
             }
-            drain(&db, &bus).await;
-            assert_eq!(bus.all_published().len(), 60);
             stop.send(()).unwrap();
+            while count(&db, "lease_owner IS NOT NULL").await > 1 {}
             answer.notify_one();
         };
-        tokio::join!(slow.run(async { stopped.await.unwrap() }), watch).0.unwrap();
-        assert_eq!(count(&db, "state = 'delivered' AND attempts = 1").await, 60);
+        let (ended, ()) = tokio::join!(relay.run(async { stopped.await.unwrap() }), watch);
+        ended.unwrap();
+
+        let is_touched =
+            "attempts > 0 OR rounds_since IS NOT NULL OR unsure_since IS NOT NULL OR lease_owner IS NOT NULL";
+        let touched = count(&db, &format!("state = 'pending' AND ({is_touched})")).await;
+        assert_eq!(
+            (touched, bus.request_sizes().len()),
+            (i64::from(is_throttled), 101)
+        );
+        let last = db.show(&id_of(first + 102, 1)).await;
+        assert_eq!((last.state, last.last_attempt_at), (State::Pending, None));
+
+        db.end_pause(Duration::from_secs(5));
+        drain(&db, &bus).await;
+        assert_eq!(bus.all_published().len(), 300);
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn claims_that_wait_behind_a_slow_request_go_to_another_relay_after_ten_seconds() {
+    let db = Db::postgres().await;
+    let bus = ModelBus::start().await;
+    enqueue(&db, (1..=60).map(|story| message(story, 1))).await;
+    let answer = Arc::new(Notify::new());
+    bus.fail_at(id_of(20, 1), Fault::Late(answer.clone(), Box::new(Fault::None)));
+    let limits = Limits {
+        timeout: Duration::from_secs(60),
+        ..Limits::default()
+    };
+    let slow = relay(&db, &bus, &db.clock).concurrency(1).limits(limits);
+    let (stop, stopped) = oneshot::channel();
+    let watch = async {
+        until(|| bus.all_published().len() == 20).await;
+        while count(&db, "lease_owner IS NOT NULL").await < 5 {
+            db.advance(Duration::from_millis(10));
+        }
+        db.advance(Duration::from_secs(10));
+        while count(&db, "lease_owner IS NOT NULL").await > 1 {
+            db.advance(Duration::from_millis(10));
+        }
+        drain(&db, &bus).await;
+        assert_eq!(bus.all_published().len(), 60);
+        stop.send(()).unwrap();
+        answer.notify_one();
+    };
+    tokio::join!(slow.run(async { stopped.await.unwrap() }), watch)
+        .0
+        .unwrap();
+    assert_eq!(count(&db, "state = 'delivered' AND attempts = 1").await, 60);
 }
