@@ -7,6 +7,15 @@ from support import WorkspaceTest, new_id, now, sample
 
 
 class PublishTest(WorkspaceTest):
+    def test_each_line_of_a_batch_keeps_its_trace_context(self):
+        consumer, lines = self.new_consumer(), [self.message() for _ in range(3)]
+        first, last = (f"00-{new_id().replace('-', '')}-00f067aa0ba902b7-01" for _ in range(2))
+        header = {"storybus-trace-contexts": f"{first};desk=1%2Ccms=a%20b,,{last}"}
+        body = "\n".join(map(json.dumps, lines))
+        self.producer.call("POST", f"{self.producer.path}/messages:batch", body, header).expect(200)
+        got = [(it.get("traceparent"), it.get("tracestate")) for it in consumer.expect(*lines)]
+        self.assertEqual(got, [(first, "desk=1,cms=a b"), (None, None), (last, None)])
+
     def test_a_story_arrives_as_it_was_sent(self):
         consumer = self.new_consumer()
         names = ["1-planned", "2-breaking", "3-developing", "4-corrected", "5-resolved"]

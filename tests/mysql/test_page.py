@@ -161,3 +161,12 @@ def test_each_message_has_one_effect(vendor, recipe):
     expected = [step[-1] for step in steps]
     assert recipe(commands) == expected
     assert vendor.sql("SELECT COUNT(*) FROM effects") == [(sum(expected),)]
+
+
+def test_the_event_of_the_manual_joins_its_story(vendor, desk):
+    desk.save(state("Strike", "ferry"))
+    vendor.script(block("save-event.sql"))
+    assert desk.start("--until-empty").ends() == 0
+    snapshot, event = desk.received()
+    assert event["message_type"] == "link.committed"
+    assert event["correlation_id"] == snapshot["correlation_id"]

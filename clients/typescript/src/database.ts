@@ -29,6 +29,7 @@ import {
 import { asMessage, type Message, type MessageLike, Received } from "./message.js";
 import * as mysql from "./mysql.js";
 import type { Logger } from "./settings.js";
+import { columnsAndValues, type TraceColumns, traceColumns, type TraceOption } from "./trace.js";
 import { finish } from "./unfinished.js";
 
 type InboxKey = [inbox: string, messageId: string];
@@ -67,22 +68,22 @@ const IS_OWN_ROW = `SELECT 1 ${OWN_ROW} AND recorded_at = ?`;
 export function enqueue<D extends Database>(
   database: D,
   content: MessageLike,
-  { target = "bus" }: { target?: string } = {},
+  { target = "bus", trace }: { target?: string } & TraceOption = {},
 ): Result<D, boolean> {
   return run(database, function* (driver) {
     const message = asMessage(content);
     yield* requireTransaction(driver);
-    return yield* writeToOutbox(driver, message, target);
+    return yield* writeToOutbox(driver, message, target, yield* traceColumns(database, driver, trace));
   });
 }
 
-export function* writeToOutbox(driver: Driver, message: Message, target: string): Work<boolean> {
+export function* writeToOutbox(driver: Driver, message: Message, target: string, trace: TraceColumns): Work<boolean> {
   const key = uuidKey("message_id", message.messageId);
   const orderGroup = uuidKey("correlation_id", message.correlationId);
   const payload = Buffer.from(message.body);
   const isNew = yield* driver.isMySql
-    ? mysql.enqueue(target, key, payload, orderGroup)
-    : insertIntoOutbox(driver, target, key, payload, orderGroup);
+    ? mysql.enqueue(target, key, payload, orderGroup, trace)
+    : insertIntoOutbox(driver, target, key, payload, orderGroup, trace);
   if (isNew !== undefined) return isNew;
   throw new KeyReusedError(
     `the outbox has ${key} with other bytes; a new timestamp counts as different.` +
@@ -99,11 +100,11 @@ function* insertIntoOutbox(
   key: string,
   payload: Uint8Array,
   orderGroup: string,
+  trace: TraceColumns,
 ): Work<boolean | undefined> {
-  const insert =
-    "INSERT INTO sender_log (target, key, payload, order_group) VALUES (?, ?, ?, ?)" +
-    " ON CONFLICT (target, key) DO NOTHING";
-  if (yield [insert, target, key, payload, orderGroup]) return true;
+  const row = columnsAndValues(["target", "key", "payload", "order_group"], trace);
+  const insert = `INSERT INTO sender_log ${row} ON CONFLICT (target, key) DO NOTHING`;
+  if (yield [insert, target, key, payload, orderGroup, ...Object.values(trace)]) return true;
   // In SQLite another program may have inserted the payload as text.
   const column = driver.isSqlite ? "CAST(payload AS BLOB)" : "payload";
   const same = `SELECT 1 FROM sender_log WHERE target = ? AND key = ? AND ${column} = ?`;

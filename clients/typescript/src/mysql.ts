@@ -13,6 +13,7 @@ import {
 } from "./drivers.js";
 import { ConfigError, TransactionError } from "./errors.js";
 import type { SnapshotVersion } from "./keys.js";
+import { columnsAndValues, type TraceColumns } from "./trace.js";
 
 const DUPLICATE_KEY = 1062;
 const LONGEST_NAME = 255;
@@ -107,13 +108,14 @@ export function* enqueue(
   key: string,
   payload: Uint8Array,
   orderGroup: string,
+  trace: TraceColumns,
 ): Work<boolean | undefined> {
   const find = "SELECT 1 FROM storybus_outgoing WHERE target = ? AND message_key = ?";
-  const insert =
-    "INSERT INTO storybus_outgoing (target, message_key, payload, order_group) VALUES (?, ?, ?, ?)";
+  const row = columnsAndValues(["target", "message_key", "payload", "order_group"], trace);
+  const values = [target, key, payload, orderGroup, ...Object.values(trace)];
   // It looks first, because a failed insert locks a gap, which blocks other inserts.
   const isKnown = yield [find, target, key];
-  if (!isKnown && (yield* insertNew(insert, target, key, payload, orderGroup))) return true;
+  if (!isKnown && (yield* insertNew(`INSERT INTO storybus_outgoing ${row}`, ...values))) return true;
   // Only a locking read sees what was committed after this transaction began.
   const same = `${find} AND payload = ?${isKnown ? "" : " LOCK IN SHARE MODE"}`;
   return (yield [same, target, key, payload]) ? false : undefined;

@@ -49,6 +49,7 @@ import {
   type SaveStatus,
   type StoryProblem,
 } from "./story-status.js";
+import { type TraceOption, traceColumns } from "./trace.js";
 import { inTurn } from "./story-turns.js";
 import { hasLoneSurrogate } from "./text.js";
 
@@ -130,7 +131,7 @@ export class StoryOutbox {
   save<D extends Database>(
     database: D,
     state: StoryState,
-    options: SaveOptions = {},
+    options: SaveOptions & TraceOption = {},
   ): Result<D, Message | undefined> {
     const system = this.#system;
     const target = this.#target;
@@ -156,7 +157,7 @@ export class StoryOutbox {
       if (base?.outcome === "delivered") yield* rows.delete(0, numberOf(base.snapshot) - 1);
       if (isSkipped) return;
       yield* rows.insert(message);
-      yield* writeToOutbox(driver, message, target);
+      yield* writeToOutbox(driver, message, target, yield* traceColumns(database, driver, options.trace));
       if (base?.isAdopted) warnOfRemovals(logger, base.snapshot, state);
       return message;
     });
@@ -168,7 +169,7 @@ export class StoryOutbox {
     storyId: string,
     messageType: T,
     payload: PayloadOf<T>,
-    { cause, topic }: Pick<SaveOptions, "cause" | "topic"> = {},
+    { cause, topic, trace }: Pick<SaveOptions, "cause" | "topic"> & TraceOption = {},
   ): Result<D, Message> {
     const system = this.#system;
     const target = this.#target;
@@ -189,7 +190,7 @@ export class StoryOutbox {
       const message = Message.create(messageType, payload, { system, cause, topic, correlationId });
       validate?.(message);
       refuseHalfCharacters(message);
-      yield* writeToOutbox(driver, message, target);
+      yield* writeToOutbox(driver, message, target, yield* traceColumns(database, driver, trace));
       yield [NOTE_EVENT, ...rows.key, message.messageId];
       return message;
     });

@@ -13,7 +13,7 @@ use storybus_protocol::endpoint;
 use storybus_protocol::{Violation, rule};
 
 use crate::answer::{Answer, json};
-use crate::extract::{Call, Outcome, producer};
+use crate::extract::{Call, Outcome, line_contexts, producer};
 use crate::publish::request;
 use crate::refusal::{retry_after, status};
 use crate::route::{Handled, untyped};
@@ -42,7 +42,8 @@ async fn publish(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
     let caller = producer(bus, call, outcome, call.path.first().map(String::as_str)).await?;
     let noted = |refusal| bus.note_unread_publish(&caller, refusal);
     let batch = request(call).map_err(noted)?;
-    let results = bus.publish_batch(&caller, &batch).await.map_err(noted)?;
+    let traces = line_contexts(&call.headers);
+    let results = bus.publish_batch(&caller, &batch, &traces).await.map_err(noted)?;
     outcome.lines = results.iter().filter_map(counted).collect();
     let results = results.into_iter().map(line_result).collect();
     json(StatusCode::OK, &Results { results })

@@ -11,13 +11,15 @@ use storybus_core::Bus;
 use storybus_core::domain::message::Body;
 use storybus_core::domain::refusal::{Refusal, RefusalKind};
 use storybus_core::domain::time::Millis;
-use storybus_core::domain::trace_context::{TRACEPARENT, TRACESTATE, TraceContext};
 use storybus_core::ops::Caller;
 use storybus_core::ops::pull::MAX_BATCH;
 use storybus_core::ops::rights::Principal;
 use storybus_protocol::endpoint::{Declaration, Login};
 use storybus_protocol::id::ConnectionId;
 use storybus_protocol::rule;
+use storybus_protocol::trace_context::{
+    BATCH_HEADER, TRACEPARENT, TRACESTATE, TraceContext, read_batch_header,
+};
 
 /// The longest host name with its port.
 const MAX_HOST: usize = 260;
@@ -241,17 +243,22 @@ pub(crate) fn idempotency_key(headers: &HeaderMap) -> Option<String> {
     key
 }
 
-/// The trace context. Repeated headers are joined with commas, as API Gateway does: that is right
-/// for `tracestate`, and makes `traceparent` invalid.
+/// Joins repeated headers with commas, as API Gateway does. That is right for a list, and makes a `traceparent` invalid.
+fn joined_header(headers: &HeaderMap, name: &str) -> Option<String> {
+    let values = headers.get_all(name).iter();
+    let values = Vec::from_iter(values.map(|value| String::from_utf8_lossy(value.as_bytes())));
+    (!values.is_empty()).then(|| values.join(","))
+}
+
+/// The trace context of a request.
 pub(crate) fn trace_context(headers: &HeaderMap) -> Option<TraceContext> {
-    let joined = |name| {
-        let values = headers.get_all(name).iter();
-        let values: Vec<_> = values
-            .map(|value| String::from_utf8_lossy(value.as_bytes()))
-            .collect();
-        (!values.is_empty()).then(|| values.join(","))
-    };
-    TraceContext::of_headers(&joined(TRACEPARENT)?, joined(TRACESTATE).as_deref())
+    let parent = joined_header(headers, TRACEPARENT)?;
+    TraceContext::of_headers(&parent, joined_header(headers, TRACESTATE).as_deref())
+}
+
+/// The trace contexts that a batch names for its lines.
+pub(crate) fn line_contexts(headers: &HeaderMap) -> Vec<Option<TraceContext>> {
+    joined_header(headers, BATCH_HEADER).map_or_else(Vec::new, |header| read_batch_header(&header))
 }
 
 /// Removes the percent-encoding (RFC 3986 §2.1), in which forms write a space as `+`. `None` if an

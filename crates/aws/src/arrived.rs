@@ -5,10 +5,10 @@ use std::collections::HashMap;
 use aws_sdk_sqs::types::{Message, MessageSystemAttributeName as System};
 use storybus_core::domain::message::{Attributes, STORY_EPOCH};
 use storybus_core::domain::time::Millis;
-use storybus_core::domain::trace_context::{TRACEPARENT, TRACESTATE, TraceContext};
 use storybus_core::ports::StoreError;
 use storybus_json::Document;
 use storybus_protocol::id::{CorrelationId, MessageId};
+use storybus_protocol::trace_context::{TRACEPARENT, TRACESTATE, TraceContext};
 
 use crate::dynamodb::item::unreadable;
 use crate::sns_attributes;

@@ -21,8 +21,8 @@ use std::borrow::Cow;
 use storybus_core::domain::blank_takedown::is_blank_takedown;
 use storybus_core::domain::kill_notice::is_kill_notice;
 use storybus_core::domain::message::{Attributes, MAX_WITH_ATTRIBUTES};
-use storybus_core::domain::trace_context::TRACESTATE;
 use storybus_json::Document;
+use storybus_protocol::trace_context::TRACESTATE;
 
 /// The escape character. It is a rare one: with `%`, many values that need no escaping would
 /// change.

@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use serde::Deserialize;
 use storybus_protocol::rule;
+use storybus_protocol::trace_context::TraceContext;
 
 use crate::answer::{About, Answer, Left, Outcome, Retry};
-use crate::connection::Call;
+use crate::connection::{Call, Traces};
 use crate::http::{Reply, Sending, seconds, within};
 use crate::producer::Producer;
 use crate::resend::{KnownRestore, PublishAttempt};
@@ -32,6 +33,7 @@ impl Producer {
         restore: Option<&KnownRestore>,
         message_id: Option<&str>,
         envelope: &[u8],
+        trace: Option<&TraceContext>,
         timeout: Duration,
     ) -> PublishAttempt {
         let sending = Sending::default();
@@ -42,7 +44,9 @@ impl Producer {
                 Err(no_token) => return no_token.answer().into(),
             };
             sending.begins();
-            let call = Call::publish(envelope, message_id).known_restore(restore);
+            let call = Call::publish(envelope, message_id)
+                .known_restore(restore)
+                .traces(Traces::OfMessage(trace));
             match self.0.send(&call, &token, MAX_ANSWER).await {
                 Ok(reply) => attempt_of(self, &reply, message_id, &token, restore),
                 Err(no_reply) => no_reply.answer().into(),

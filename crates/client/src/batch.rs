@@ -6,10 +6,11 @@ use http::HeaderMap;
 use serde_json::value::RawValue;
 use storybus_protocol::batch::{LineResult, MAX_BYTES, MAX_LINES, Results};
 use storybus_protocol::rule;
+use storybus_protocol::trace_context::{TraceContext, fitting_in_batch};
 
 use crate::answer::{About, Answer, Left, Outcome, Retry};
 use crate::attempt::{answer_of, attempt_of, too_slow};
-use crate::connection::{Call, Failed, MAX_ANSWER};
+use crate::connection::{Call, Failed, MAX_ANSWER, Traces};
 use crate::error::Error;
 use crate::http::{Reply, within};
 use crate::producer::{Producer, Published, message_id_of, published};
@@ -36,6 +37,30 @@ pub fn fitting<'a>(envelopes: impl IntoIterator<Item = &'a [u8]>) -> usize {
         bytes <= MAX_BYTES && is_line(envelope)
     });
     lines.count()
+}
+
+/// A line of [`Producer::attempt_batch`].
+#[derive(Clone, Copy)]
+pub struct BatchLine<'a> {
+    /// The `message_id` of its envelope.
+    pub message_id: &'a str,
+    /// Its bytes.
+    pub envelope: &'a [u8],
+    /// What its consumers get as its trace context.
+    pub trace: Option<&'a TraceContext>,
+}
+
+/// Without the envelope.
+impl std::fmt::Debug for BatchLine<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(self.message_id)
+    }
+}
+
+/// How many of the first lines fit into one batch, with their trace contexts.
+pub fn fitting_lines<'a>(lines: impl Iterator<Item = BatchLine<'a>> + Clone) -> usize {
+    let envelopes = fitting(lines.clone().map(|line| line.envelope));
+    fitting_in_batch(lines.take(envelopes).map(|line| line.trace))
 }
 
 /// The results of a batch as the answers to single publishes. `None` if it is not the bus's answer.
@@ -100,7 +125,8 @@ impl Producer {
         let mut results = Vec::with_capacity(envelopes.len());
         while results.len() < envelopes.len() {
             let (rest, done) = (&messages[results.len()..], results.len());
-            match fitting(envelopes[done..].iter().copied()) {
+            let lines = fitting(envelopes[done..].iter().copied());
+            match fitting_in_batch(rest[..lines].iter().map(|message| message.trace)) {
                 0 | 1 => results.push(self.submit(rest[0], restore).await),
                 lines => results.extend(self.publish_lines(&rest[..lines], restore).await),
             }
@@ -200,10 +226,12 @@ impl Producer {
         }
         let lines = Vec::from_iter(messages.iter().map(|message| message.envelope));
         let epochs = Vec::from_iter(messages.iter().map(|message| message.story_epoch.unwrap_or(0)));
+        let traces = Vec::from_iter(messages.iter().map(|message| message.trace));
         let body = lines.join(&b'\n');
         let call = Call::publish_batch(&body)
             .known_restore(restore)
-            .story_epochs(&epochs);
+            .story_epochs(&epochs)
+            .traces(Traces::OfLines(&traces));
         let (answers, may_have_arrived) = match self.0.call(&call.work(WORK)).await {
             Ok(reply) => (replies(&reply, lines.len()), true),
             Err(failed) if failed.temporary || failed.has(rule::BUS_RESTORED) => return Err(failed),
@@ -229,22 +257,25 @@ impl Producer {
         self.0.tokens.held().is_some_and(|token| token.takes_batches())
     }
 
-    /// Sends envelopes with their message ids once, as [`attempt`](Self::attempt) sends one. They must
-    /// be [`fitting`]. `None` if they must be sent one by one instead, as when a proxy blocks batches.
+    /// Sends lines once, as [`attempt`](Self::attempt) sends one envelope. They must be
+    /// [fitting](fitting_lines). `None` if they must be sent one by one instead, as when a proxy blocks batches.
     pub async fn attempt_batch(
         &self,
         restore: Option<&KnownRestore>,
-        messages: &[(&str, &[u8])],
+        messages: &[BatchLine<'_>],
         timeout: Duration,
     ) -> Option<Vec<PublishAttempt>> {
         let token = self.0.tokens.held().filter(|token| token.takes_batches())?;
         let for_all = |answer: Answer| Some(vec![answer.into(); messages.len()]);
         let body = messages
             .iter()
-            .map(|(_, envelope)| *envelope)
+            .map(|line| line.envelope)
             .collect::<Vec<_>>()
             .join(&b'\n');
-        let call = Call::publish_batch(&body).known_restore(restore);
+        let traces = Vec::from_iter(messages.iter().map(|line| line.trace));
+        let call = Call::publish_batch(&body)
+            .known_restore(restore)
+            .traces(Traces::OfLines(&traces));
         let reply = match within(
             self.0.http.clock(),
             timeout,
@@ -260,7 +291,7 @@ impl Producer {
             let answers = answers.iter().zip(messages);
             return Some(
                 answers
-                    .map(|(reply, (id, _))| attempt_of(self, reply, Some(id), &token, restore))
+                    .map(|(reply, line)| attempt_of(self, reply, Some(line.message_id), &token, restore))
                     .collect(),
             );
         }

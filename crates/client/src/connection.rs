@@ -13,9 +13,10 @@ use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use reqwest::Url;
 use storybus_protocol::restore::{KNOWN_RESTORE, STORY_EPOCHS};
 use storybus_protocol::rule;
+use storybus_protocol::trace_context::{BATCH_HEADER, TRACEPARENT, TRACESTATE, batch_header};
 
 use self::call::Below;
-pub(crate) use self::call::Call;
+pub(crate) use self::call::{Call, Traces};
 pub(crate) use self::failure::Failed;
 pub use self::retries::Retrying;
 pub(crate) use self::settings::settings;
@@ -220,6 +221,20 @@ impl Connection {
         if call.story_epochs.iter().any(|epoch| *epoch > 0) {
             let epochs = Vec::from_iter(call.story_epochs.iter().map(u64::to_string));
             request = request.header(STORY_EPOCHS, epochs.join(","));
+        }
+        match call.traces {
+            Traces::OfMessage(None) => {}
+            Traces::OfMessage(Some(trace)) => {
+                request = request.header(TRACEPARENT, trace.parent());
+                if let Some(state) = trace.state() {
+                    request = request.header(TRACESTATE, state);
+                }
+            }
+            Traces::OfLines(traces) => {
+                if let Some(header) = batch_header(traces) {
+                    request = request.header(BATCH_HEADER, header);
+                }
+            }
         }
         let reply = self.http.exchange(request.build()?, most).await?;
         if reply.status == 401 {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use serde::Deserialize;
 use storybus_protocol::id::MessageId;
 
-use crate::connection::{Call, Connection, Failed, settings};
+use crate::connection::{Call, Connection, Failed, Traces, settings};
 use crate::error::Error;
 use crate::http::Reply;
 use crate::resend::{KnownRestore, ResentMessage};
@@ -101,7 +101,8 @@ impl Producer {
         let id = message_id_of(message.envelope);
         let call = Call::publish(message.envelope, id.as_deref())
             .known_restore(restore)
-            .story_epochs(message.story_epoch.as_slice());
+            .story_epochs(message.story_epoch.as_slice())
+            .traces(Traces::OfMessage(message.trace));
         self.until_answered(&call, id.as_deref(), false).await
     }
 

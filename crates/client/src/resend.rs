@@ -7,6 +7,8 @@
 #[cfg(feature = "http")]
 mod requests;
 
+use storybus_protocol::trace_context::TraceContext;
+
 use crate::answer::Answer;
 
 /// The newest restore after which a producer has resent its messages.
@@ -76,6 +78,8 @@ pub struct ResentMessage<'a> {
     pub envelope: &'a [u8],
     /// From its [`PublishReceipt`].
     pub story_epoch: Option<u64>,
+    /// The trace context that it had.
+    pub trace: Option<&'a TraceContext>,
 }
 
 impl<'a> ResentMessage<'a> {
@@ -85,7 +89,14 @@ impl<'a> ResentMessage<'a> {
         Self {
             envelope,
             story_epoch,
+            trace: None,
         }
+    }
+
+    /// The same message with this trace context.
+    #[must_use]
+    pub fn with_trace(self, trace: Option<&'a TraceContext>) -> Self {
+        Self { trace, ..self }
     }
 }
 

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use lambda_runtime::Context;
 use storybus_core::domain::time::Millis;
-use storybus_core::domain::trace_context::TraceContext;
 use storybus_core::ports::Clock as _;
+use storybus_protocol::trace_context::TraceContext;
 
 use crate::logs;
 use crate::ports::WallClock;

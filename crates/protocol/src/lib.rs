@@ -1,4 +1,4 @@
-//! What a client shares with the bus: ids, rule ids, times, answers. Knows serde and nothing else.
+//! What a client shares with the bus: ids, rule ids, times, answers.
 //!
 //! Names, statuses and rule ids are fixed: clients branch on them. Only the `message` texts of violations are free.
 
@@ -28,6 +28,7 @@ mod schema;
 pub mod skills;
 mod story_type;
 pub mod time;
+pub mod trace_context;
 pub mod type_pattern;
 mod violation;
 pub mod words;

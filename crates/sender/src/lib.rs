@@ -84,5 +84,6 @@ pub use outbox::{Outbox, enqueue};
 pub use relay::Relay;
 pub use stories::StoryOutbox;
 pub use storybus_client::{answer, ports};
+pub use storybus_protocol::trace_context::TraceContext;
 #[cfg(feature = "relay")]
 pub use transport::{BusConfig, BusTransport, RestConfig, RestTransport, Secret};

@@ -7,7 +7,7 @@
 use std::borrow::Cow;
 
 use storybus_core::domain::message::Attributes;
-use storybus_core::domain::trace_context::TraceContext;
+use storybus_protocol::trace_context::TraceContext;
 
 pub(crate) fn encode(attributes: &Attributes) -> Option<Cow<'_, str>> {
     let trace = attributes.trace.as_ref().map(TraceContext::stored);

@@ -22,13 +22,10 @@ from ._keys import (
 )
 from ._message import Message, MessageLike, as_message
 from ._runtime import ASYNCIO, BLOCKING, complete
+from ._trace import trace_columns
 from ._transactions import create_tables, exclusive, joined_or_committed
 from ._unfinished import finish
 
-_ENQUEUE = (
-    "INSERT INTO sender_log (target, key, payload, order_group) VALUES (?, ?, ?, ?)"
-    " ON CONFLICT (target, key) DO NOTHING"
-)
 _CREATE = (
     "CREATE TABLE IF NOT EXISTS storybus_inbox (consumer TEXT NOT NULL, message_id TEXT NOT NULL,"
     " recorded_at BIGINT NOT NULL, PRIMARY KEY (consumer, message_id))"
@@ -223,7 +220,8 @@ async def write_to_outbox(database: Database, message: Message, target: str) -> 
     order_group = uuid_key("correlation_id", message.correlation_id)
     await database.require_transaction()
     write = _mysql.enqueue if database.is_mysql else _enqueue
-    if (is_new := await write(database, target, key, message.body, order_group)) is not None:
+    others = {"order_group": order_group, **await trace_columns(database)}
+    if (is_new := await write(database, target, key, message.body, others)) is not None:
         return is_new
     raise KeyReused(
         f"the outbox has {key} with other bytes; a new timestamp counts as different."
@@ -234,10 +232,14 @@ async def write_to_outbox(database: Database, message: Message, target: str) -> 
 
 
 async def _enqueue(
-    database: Database, target: str, key: str, body: bytes, order_group: str
+    database: Database, target: str, key: str, body: bytes, others: dict[str, str]
 ) -> bool | None:
     """True for a new message, False for a known one, and None if its key has other bytes."""
-    if await database.change(_ENQUEUE, target, key, body, order_group):
+    insert = (
+        f"INSERT INTO sender_log (target, key, payload, {', '.join(others)})"
+        f" VALUES (?, ?, ?{', ?' * len(others)}) ON CONFLICT (target, key) DO NOTHING"
+    )
+    if await database.change(insert, target, key, body, *others.values()):
         return True
     # In SQLite another program may have inserted the payload as text.
     payload = "CAST(payload AS BLOB)" if database.is_sqlite else "payload"

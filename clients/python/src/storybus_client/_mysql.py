@@ -106,7 +106,7 @@ async def purge(database: Database, inbox: str, before: int) -> int:
 
 
 async def enqueue(
-    database: Database, target: str, key: str, body: bytes, order_group: str
+    database: Database, target: str, key: str, body: bytes, others: dict[str, str]
 ) -> bool | None:
     """True for a new message, False for a known one, and None if its key has other bytes."""
     compare = (
@@ -114,13 +114,13 @@ async def enqueue(
         " WHERE target = ? AND message_key = ?"
     )
     insert = (
-        "INSERT INTO storybus_outgoing (target, message_key, payload, order_group)"
-        " VALUES (?, ?, ?, ?)"
+        f"INSERT INTO storybus_outgoing (target, message_key, payload, {', '.join(others)})"
+        f" VALUES (?, ?, ?{', ?' * len(others)})"
     )
     digest = hashlib.sha256(body).digest()
     # It looks first, because a failed insert locks a gap, which blocks other inserts.
     if not (known := await database.query(compare, digest, target, key)):
-        if await _insert_new(database, insert, target, key, body, order_group):
+        if await _insert_new(database, insert, target, key, body, *others.values()):
             return True
         # Only a locking read sees what was committed after this transaction began.
         known = await database.query(f"{compare} LOCK IN SHARE MODE", digest, target, key)

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 use storybus_core::domain::message::Attributes;
-use storybus_core::domain::trace_context::TraceContext;
 use storybus_protocol::rule::{ALL, Appears, SCHEMA_KEYWORDS, SCHEMAS, TABLE, about};
+use storybus_protocol::trace_context::TraceContext;
 
 use crate::world::{Document, World, ask, asyncapi, names, note, openapi, snapshot};
 

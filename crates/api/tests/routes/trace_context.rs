@@ -102,3 +102,40 @@ fn a_message_without_room_for_its_trace_is_published_without() {
     assert_eq!(publish(&world, &room, &message, &headers), 202);
     assert_eq!(received(&world, &room), json!([null, null]));
 }
+
+#[test]
+fn each_line_of_a_batch_has_its_own_context_unless_the_entries_are_miscounted() {
+    let world = World::new();
+    let room = world.room();
+    let own = PARENT.replace("5e8a", "0001");
+    let of_batch = json!([PARENT, null]);
+    let cases = [
+        (
+            format!("{own};a=1%2Cb=x%3By, ,nonsense,{own}"),
+            vec![
+                json!([own, "a=1,b=x;y"]),
+                of_batch.clone(),
+                of_batch.clone(),
+                json!([own, null]),
+            ],
+        ),
+        (format!("{own},{own},{own}"), vec![of_batch; 4]),
+    ];
+    for (first, (header, expected)) in [1, 5].into_iter().zip(cases) {
+        let lines = Vec::from_iter((first..first + 4).map(note));
+        let request = ask("POST", format!("{}:batch", room.publish()))
+            .of(&room.producer)
+            .header("traceparent", PARENT)
+            .header("storybus-trace-contexts", &header)
+            .body(Vec::from_iter(lines.iter().map(Value::to_string)).join("\n"));
+        world.send(request).is_ok();
+        let messages = world.receive(&room, "?max=10");
+        let context_of = |line: &Value| {
+            let found = messages
+                .iter()
+                .find(|it| it["envelope"]["message_id"] == line["message_id"]);
+            found.map(|it| json!([it["traceparent"], it["tracestate"]]))
+        };
+        assert_eq!(Vec::from_iter(lines.iter().filter_map(context_of)), expected);
+    }
+}

@@ -14,13 +14,13 @@ use storybus_client::ports::{Clock as _, SystemClock};
 use storybus_client::{Consumer, Error, Message, message_id_of};
 use storybus_core::domain::connection::Consumer as Settings;
 use storybus_core::domain::networks::Networks;
-use storybus_core::domain::trace_context::TraceContext;
 use storybus_core::domain::webhook::{
     LONGEST_TIMEOUT, Outcome, Reply, SigningKey, Webhook, rejection_reason,
 };
 use storybus_core::ops::push::{AT_ONCE, EndpointState, Failures, FinishedAttempt, Limits, Step};
 use storybus_core::ports::Endpoints as _;
 use storybus_protocol::time::Millis;
+use storybus_protocol::trace_context::TraceContext;
 use storybus_webhook::HttpEndpoints;
 use tokio::sync::Semaphore;
 

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use http::Method;
+use storybus_protocol::trace_context::TraceContext;
 
 use crate::resend::KnownRestore;
 
@@ -19,7 +20,15 @@ pub(crate) struct Call<'a> {
     pub(super) known_restore: Option<&'a KnownRestore>,
     /// For each message of a resend, its epoch or 0.
     pub(super) story_epochs: &'a [u64],
+    pub(super) traces: Traces<'a>,
     pub(super) is_on_every_bus: bool,
+}
+
+/// The trace contexts of a request's messages.
+#[derive(Clone, Copy)]
+pub(crate) enum Traces<'a> {
+    OfMessage(Option<&'a TraceContext>),
+    OfLines(&'a [Option<&'a TraceContext>]),
 }
 
 /// What the path of a request is relative to.
@@ -42,6 +51,7 @@ impl<'a> Call<'a> {
             work: Duration::ZERO,
             known_restore: None,
             story_epochs: &[],
+            traces: Traces::OfMessage(None),
             is_on_every_bus: false,
         }
     }
@@ -98,6 +108,10 @@ impl<'a> Call<'a> {
     /// Names the epochs that the messages of a resend had.
     pub(crate) fn story_epochs(self, story_epochs: &'a [u64]) -> Self {
         Self { story_epochs, ..self }
+    }
+
+    pub(crate) fn traces(self, traces: Traces<'a>) -> Self {
+        Self { traces, ..self }
     }
 
     /// How long the bus may take in addition to the time limit of a request.

@@ -11,7 +11,7 @@ use storybus_som::Family;
 
 use super::record::{Token, story_digest};
 use super::time::Millis;
-use super::trace_context::{TRACEPARENT, TRACESTATE, TraceContext};
+use storybus_protocol::trace_context::{TRACEPARENT, TRACESTATE, TraceContext};
 
 /// The `producer_id` of every blank takedown.
 pub const BLANK_TAKEDOWN_PRODUCER: &str = "p-storybus-takedown";

@@ -25,7 +25,6 @@ pub mod refusal_fold;
 pub mod restore;
 pub mod token_bucket;
 pub mod trace;
-pub mod trace_context;
 pub mod webhook;
 mod workspace_restores;
 

@@ -15,7 +15,7 @@ use storybus_protocol::push::PushResult;
 
 use super::push_header::PushHeader;
 use super::time::Millis;
-use super::trace_context::{TRACEPARENT, TRACESTATE, TraceContext};
+use storybus_protocol::trace_context::{TRACEPARENT, TRACESTATE, TraceContext};
 
 /// The longest time that an endpoint has for its answer.
 pub const LONGEST_TIMEOUT: Duration = Duration::from_secs(30);

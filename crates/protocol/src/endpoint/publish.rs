@@ -78,7 +78,7 @@ endpoints! {
     ///
     /// One envelope on each line: at most 100 lines and 1,000,000 bytes. The lines of a story are published
     /// in order. After one that is not accepted, the rest of its story gets `503 batch.not_attempted`. It is
-    /// safe to send the whole batch again.
+    /// safe to send the whole batch again. The header `storybus-trace-contexts` gives each line its trace context.
     BatchPublish: POST AtRoot "/tenants/{tenant}/messages:batch" {
         request: Raw,
         answer: Raw,
@@ -95,7 +95,7 @@ endpoints! {
     ///
     /// One envelope on each line: at most 100 lines and 1,000,000 bytes. The lines of a story are published
     /// in order. After one that is not accepted, the rest of its story gets `503 batch.not_attempted`. It is
-    /// safe to send the whole batch again.
+    /// safe to send the whole batch again. The header `storybus-trace-contexts` gives each line its trace context.
     BatchPublishByToken: POST AtRoot "/jwt/messages:batch" {
         request: Raw,
         answer: Raw,

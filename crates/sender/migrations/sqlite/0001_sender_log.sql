@@ -10,6 +10,7 @@
 --                correlation_id, and for a partner no order
 --   payload      the exact bytes, at most 16 MiB; of a text its bytes in the database's encoding
 --   content_type may be given too, for partners that look at it
+--   traceparent, tracestate  may be given for the bus: the W3C trace context that consumers get
 --
 -- Every other column is the relay's. To make a repetition harmless add `ON CONFLICT (target, key) DO NOTHING`; that does not tell
 -- whether the key was used with other content, as the library's `enqueue` does. `INSERT OR REPLACE` is refused where it would replace something.

@@ -1,11 +1,12 @@
 //! What later releases have added to the outbox.
 //!
-//! These tables and triggers have no version, because a program of an earlier release, which may only enqueue,
+//! These tables, triggers and columns have no version, because a program of an earlier release, which may only enqueue,
 //! would refuse a higher one. `migrate`, `missing_parts` and the printed scripts all follow [`ADDITIONS`].
 
 use std::sync::LazyLock;
 
 use super::conn::{Arg, Conn, Sql};
+use super::trace;
 
 /// Tables that are added together, with their triggers.
 struct Addition {
@@ -180,24 +181,30 @@ static MISSING: LazyLock<Sql> = LazyLock::new(|| {
     let tables = || ADDITIONS.iter().flat_map(|addition| addition.tables);
     let with_sqlite_triggers = ADDITIONS.iter().filter(|it| !it.sqlite_triggers_sql.is_empty());
     let of_sqlite = tables().chain(with_sqlite_triggers.flat_map(|it| it.triggers));
-    let rows: Vec<_> = of_sqlite.map(|name| format!("('{name}')")).collect();
+    let rows: Vec<_> = of_sqlite
+        .chain(&trace::COLUMNS)
+        .map(|name| format!("('{name}')"))
+        .collect();
     let rows = rows.join(", ");
     let tables = array(tables());
     let triggers = array(ADDITIONS.iter().flat_map(|addition| addition.triggers));
+    let (columns, in_sqlite, in_postgres) = (array(&trace::COLUMNS), trace::IN_SQLITE, trace::IN_POSTGRES);
     Sql::each(
-        &format!("SELECT column1 FROM (VALUES {rows}) WHERE column1 NOT IN (SELECT name FROM sqlite_master)"),
+        &format!("SELECT column1 FROM (VALUES {rows}) WHERE column1 NOT IN (SELECT name FROM sqlite_master UNION ALL {in_sqlite})"),
         &format!(
             "SELECT name FROM unnest({tables}) AS name
                 WHERE NOT EXISTS (SELECT 1 FROM pg_class AS part JOIN pg_class AS log USING (relnamespace)
                     WHERE log.oid = to_regclass('sender_log') AND part.relname = name)
             UNION ALL
             SELECT name FROM unnest({triggers}) AS name
-                WHERE NOT EXISTS (SELECT 1 FROM pg_trigger WHERE tgrelid = to_regclass('sender_log') AND tgname = name)"
+                WHERE NOT EXISTS (SELECT 1 FROM pg_trigger WHERE tgrelid = to_regclass('sender_log') AND tgname = name)
+            UNION ALL
+            SELECT name FROM unnest({columns}) AS name WHERE name NOT IN ({in_postgres})"
         ),
     )
 });
 
-/// The names of the tables and triggers that are not there. Reading them needs no rights.
+/// The names of the tables, triggers and columns that are not there. Reading them needs no rights.
 pub(super) async fn missing(conn: &mut Conn<'_>) -> Result<Vec<String>, sqlx::Error> {
     let rows = conn.rows(&MISSING, &[]).await?;
     rows.iter().map(|row| row.text(0)).collect()
@@ -268,6 +275,10 @@ pub async fn is_of_another_outbox(conn: &mut Conn<'_>, name: &str) -> Result<boo
     Ok(conn.row(&FOREIGN_PART, &[Arg::Text(name)]).await?.is_some())
 }
 
+fn add_column(definition: &str) -> String {
+    format!("ALTER TABLE sender_log ADD COLUMN {definition} TEXT")
+}
+
 /// Runs each addition that has one of these names.
 pub(super) async fn add(conn: &mut Conn<'_>, missing: &[String]) -> Result<(), sqlx::Error> {
     for (addition, [sqlite, postgres]) in ADDITIONS.iter().zip(&*SCRIPTS) {
@@ -275,18 +286,31 @@ pub(super) async fn add(conn: &mut Conn<'_>, missing: &[String]) -> Result<(), s
             conn.script(sqlite, postgres).await?;
         }
     }
+    for column in missing
+        .iter()
+        .filter(|name| trace::COLUMNS.contains(&name.as_str()))
+    {
+        conn.run(&Sql::new(&add_column(column)), &[]).await?;
+    }
     Ok(())
 }
 
 /// The SQL of all additions for SQLite. It leaves alone what is there.
-pub(super) fn for_sqlite() -> String {
-    SCRIPTS.each_ref().map(|[sqlite, _]| sqlite.as_str()).join("\n")
+///
+/// SQLite cannot skip a column that exists, so only the script for a new outbox has the columns.
+pub(super) fn for_sqlite(is_new: bool) -> String {
+    let columns = match is_new {
+        true => trace::COLUMNS.map(|name| add_column(name) + ";\n").concat(),
+        false => "-- `storybus outbox migrate` also adds the optional columns traceparent and tracestate.\n"
+            .to_owned(),
+    };
+    let scripts = SCRIPTS.each_ref().map(|[sqlite, _]| sqlite.as_str());
+    format!("{}\n{columns}", scripts.join("\n"))
 }
 
 /// The SQL of all additions for PostgreSQL. It leaves alone what is there.
 pub(super) fn for_postgres() -> String {
-    SCRIPTS
-        .each_ref()
-        .map(|[_, postgres]| postgres.as_str())
-        .join("\n")
+    let columns = trace::COLUMNS.map(|name| add_column(&format!("IF NOT EXISTS {name}")) + ";\n");
+    let scripts = SCRIPTS.each_ref().map(|[_, postgres]| postgres.as_str());
+    format!("{}\n{}", scripts.join("\n"), columns.concat())
 }

@@ -2,9 +2,11 @@
 
 use std::sync::LazyLock;
 
+use storybus_protocol::trace_context::TraceContext;
+
 use super::conn::{Arg, Conn, Sql};
 use super::error::{EnqueueError, OutboxError, Trouble};
-use super::{State, failover};
+use super::{State, trace};
 use crate::message::{Message, PayloadHash};
 
 /// What came of it.
@@ -40,6 +42,12 @@ static INSERT: LazyLock<Sql> = LazyLock::new(|| {
          ON CONFLICT (target, key) DO NOTHING RETURNING id",
     )
 });
+static INSERT_TRACED: LazyLock<Sql> = LazyLock::new(|| {
+    Sql::new(
+        "INSERT INTO sender_log (target, key, order_group, payload, payload_hash, content_type, traceparent, tracestate)
+         VALUES ($1, $2, $3, $4, $5, $6, $7, $8) ON CONFLICT (target, key) DO NOTHING RETURNING id",
+    )
+});
 static KNOWN: LazyLock<Sql> = LazyLock::new(|| {
     Sql::new("SELECT id, state, payload_hash FROM sender_log WHERE target = $1 AND key = $2")
 });
@@ -59,9 +67,10 @@ static PAYLOAD: LazyLock<Sql> = LazyLock::new(|| Sql::new("SELECT payload FROM s
 /// from here until the caller's transaction ends, so enqueue late in it.
 pub async fn enqueue<'c>(conn: impl Into<Conn<'c>>, message: &Message) -> Result<Enqueued, EnqueueError> {
     let mut conn = conn.into();
+    let context = conn.trace;
     #[cfg(feature = "postgres")]
     if let Some(mut own) = conn.begin_if_outside().await? {
-        let enqueued = one(&mut Conn::from(&mut *own), message).await;
+        let enqueued = traced(&mut Conn::from(&mut *own), message, context).await;
         if enqueued.is_ok() {
             own.commit().await?;
         } else {
@@ -70,13 +79,23 @@ pub async fn enqueue<'c>(conn: impl Into<Conn<'c>>, message: &Message) -> Result
         }
         return enqueued;
     }
-    one(&mut conn, message).await
+    traced(&mut conn, message, context).await
+}
+
+/// Leaves the context out if the outbox cannot take it.
+async fn traced(
+    conn: &mut Conn<'_>,
+    message: &Message,
+    context: Option<&TraceContext>,
+) -> Result<Enqueued, EnqueueError> {
+    let can_write = context.is_some() && trace::can_write(conn).await?;
+    one(conn, message, context.filter(|_| can_write)).await
 }
 
 /// Writes a message down in a transaction of its own. The caller drops the connection when this fails or is cancelled.
 pub(crate) async fn alone(mut conn: Conn<'_>, message: &Message) -> Result<Enqueued, EnqueueError> {
     conn.begin("BEGIN IMMEDIATE", "BEGIN").await?;
-    let enqueued = one(&mut conn, message).await;
+    let enqueued = one(&mut conn, message, None).await;
     if enqueued.is_ok() {
         conn.commit().await?;
     } else {
@@ -86,57 +105,41 @@ pub(crate) async fn alone(mut conn: Conn<'_>, message: &Message) -> Result<Enque
     enqueued
 }
 
-/// Writes several down in one transaction. Whoever calls it drops the connection when it fails.
-pub(crate) async fn together(
-    mut conn: Conn<'_>,
-    messages: &[Message],
-    unsure_since: &[Option<i64>],
-) -> Result<Vec<Enqueued>, (usize, EnqueueError)> {
-    let at = |place| move |error: sqlx::Error| (place, EnqueueError::from(error));
-    conn.begin("BEGIN IMMEDIATE", "BEGIN").await.map_err(at(0))?;
-    let enqueued = match messages {
-        // It may be large, and a shared transaction would copy it.
-        [only] => vec![one(&mut conn, only).await.map_err(|error| (0, error))?],
-        _ => {
-            let (members, rounds) = conn.share(messages.len());
-            let mut tasks = Vec::with_capacity(messages.len());
-            for (member, message) in members.into_iter().zip(messages) {
-                tasks.push(async move { one(&mut member.conn(), message).await });
-            }
-            rounds.run(&mut conn, tasks).await?
-        }
+/// With a context, the outbox must have the columns for it.
+pub(super) async fn one(
+    conn: &mut Conn<'_>,
+    message: &Message,
+    context: Option<&TraceContext>,
+) -> Result<Enqueued, EnqueueError> {
+    message.check()?;
+    let given = PayloadHash::of(&message.body);
+    let args = [
+        Arg::Text(message.target.as_str()),
+        Arg::Text(message.key.as_str()),
+        Arg::TextOrNull(message.group.as_ref().map(|group| group.as_str())),
+        Arg::Bytes(&message.body),
+        Arg::Bytes(&given.0),
+        Arg::TextOrNull(message.content_type.as_deref()),
+        Arg::TextOrNull(context.map(TraceContext::parent)),
+        Arg::TextOrNull(context.and_then(TraceContext::state)),
+    ];
+    let written = match context {
+        Some(_) => conn.row(&INSERT_TRACED, &args).await?,
+        None => conn.row(&INSERT, &args[..6]).await?,
     };
-    let doubts = enqueued.iter().zip(unsure_since).filter_map(|pair| match pair {
-        (Enqueued::New { id }, Some(since)) => Some([*id, *since]),
-        _ => None,
-    });
-    failover::put_in_doubt(&mut conn, &Vec::from_iter(doubts))
-        .await
-        .map_err(at(0))?;
-    conn.commit().await.map_err(at(0))?;
-    Ok(enqueued)
+    match written {
+        Some(row) => Ok(Enqueued::New { id: row.int(0)? }),
+        None => compare_with_known(conn, message, given).await,
+    }
 }
 
-async fn one(conn: &mut Conn<'_>, message: &Message) -> Result<Enqueued, EnqueueError> {
-    message.check()?;
+/// The result for a message whose key the outbox has already.
+pub(super) async fn compare_with_known(
+    conn: &mut Conn<'_>,
+    message: &Message,
+    given: PayloadHash,
+) -> Result<Enqueued, EnqueueError> {
     let (target, key) = (message.target.as_str(), message.key.as_str());
-    let given = PayloadHash::of(&message.body);
-    let written = conn
-        .row(
-            &INSERT,
-            &[
-                Arg::Text(target),
-                Arg::Text(key),
-                Arg::TextOrNull(message.group.as_ref().map(|group| group.as_str())),
-                Arg::Bytes(&message.body),
-                Arg::Bytes(&given.0),
-                Arg::TextOrNull(message.content_type.as_deref()),
-            ],
-        )
-        .await?;
-    if let Some(row) = written {
-        return Ok(Enqueued::New { id: row.int(0)? });
-    }
     let Some(row) = conn.row(&KNOWN, &[Arg::Text(target), Arg::Text(key)]).await? else {
         // It was there a statement ago: purged in between.
         return Err(EnqueueError::Conflict(Trouble::new(

@@ -280,12 +280,12 @@ pub fn schema(database: Database) -> String {
             pick(scripts).trim_end()
         ));
     }
-    format!("{text}\n{}COMMIT;\n", additions_sql(database))
+    format!("{text}\n{}COMMIT;\n", additions_sql(database, true))
 }
 
-fn additions_sql(database: Database) -> String {
+fn additions_sql(database: Database, is_new: bool) -> String {
     match database {
-        Database::Sqlite => additions::for_sqlite(),
+        Database::Sqlite => additions::for_sqlite(is_new),
         Database::Postgres => additions::for_postgres(),
     }
 }
@@ -297,5 +297,5 @@ pub fn upgrade_schema(database: Database) -> String {
         Database::Sqlite => String::new(),
         Database::Postgres => format!("{SHORT_LOCK_TIMEOUT}; -- After a lock timeout, run it again.\n"),
     };
-    format!("BEGIN;\n{timeout}\n{}COMMIT;\n", additions_sql(database))
+    format!("BEGIN;\n{timeout}\n{}COMMIT;\n", additions_sql(database, false))
 }

@@ -17,6 +17,7 @@ mod byte_limit;
 pub mod cause;
 mod conn;
 mod enqueue;
+mod enqueue_many;
 mod entry;
 mod error;
 pub(crate) mod evidence;
@@ -42,6 +43,7 @@ pub(crate) mod step;
 pub(crate) mod story_tables;
 #[cfg(feature = "postgres")]
 mod tls_failure;
+pub(crate) mod trace;
 pub(crate) mod write;
 
 use std::collections::BTreeMap;
@@ -62,6 +64,8 @@ pub use availability::GatewayOutage;
 pub(crate) use availability::{GATEWAY_FAILURES_TO_PROBE, GATEWAY_STATUSES, MESSAGES_OF_CERTAIN_OUTAGE};
 pub use conn::Conn;
 pub use enqueue::{Enqueued, enqueue};
+pub use enqueue_many::EnqueueOptions;
+pub(crate) use enqueue_many::enqueue_each;
 pub use entry::{
     AWAITING_ORIGINAL, AWAITING_RECEIPT, Confirmed, Count, DATABASE_CHANGED, Entry, Filter, LastAnswer,
     MAY_REPEAT, Stats,
@@ -281,7 +285,7 @@ impl Outbox {
         Ok(migrated)
     }
 
-    /// The names of the tables and triggers that [`migrate`](Self::migrate) would add. It leaves them out
+    /// The names of the tables, triggers and columns that [`migrate`](Self::migrate) would add. It leaves them out
     /// if this role may not create them. A program can enqueue without them.
     pub async fn missing_parts(&self) -> Result<Vec<String>, OutboxError> {
         Ok(at_desk!(self, conn => additions::missing(&mut { conn }))?)
@@ -340,15 +344,14 @@ impl Outbox {
         &self,
         messages: &[Message],
     ) -> Result<Vec<Enqueued>, (usize, EnqueueError)> {
-        self.enqueue_in_doubt(messages, &[]).await
+        self.enqueue_with(messages, &[]).await
     }
 
-    /// [`enqueue_together`](Self::enqueue_together) for messages that a lost outbox may have sent. `unsure_since` has
-    /// the time since which each may have arrived, if it may. Such a message is treated as after a restore.
-    pub async fn enqueue_in_doubt(
+    /// [`enqueue_together`](Self::enqueue_together) with options for each message, in the same order.
+    pub async fn enqueue_with(
         &self,
         messages: &[Message],
-        unsure_since: &[Option<i64>],
+        options: &[EnqueueOptions],
     ) -> Result<Vec<Enqueued>, (usize, EnqueueError)> {
         let mut desk = self.shared.desk.lock().await;
         let mut own = self
@@ -356,7 +359,7 @@ impl Outbox {
             .await
             .map_err(|error| (0, error.into()))?;
         // A connection on which this fails is dropped, and with it what it has written.
-        let enqueued = enqueue::together(self.limited(&mut own), messages, unsure_since).await?;
+        let enqueued = enqueue_many::together(self.limited(&mut own), messages, options).await?;
         *desk = Some(own);
         drop(desk);
         self.wake();

@@ -252,6 +252,7 @@ impl World {
             whole_selection: None,
             clock_offset: self.outbox.clock_offset(),
             is_row_by_row: false,
+            has_trace_columns: true,
             horizon: Duration::MAX,
         };
         let outcome = step::step(own.conn(), &step, &mut step::DatabaseWatch::default())

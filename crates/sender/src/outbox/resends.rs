@@ -12,6 +12,7 @@ use storybus_client::resend::{KnownRestore, PublishReceipt};
 use storybus_protocol::batch::MAX_LINES;
 use storybus_protocol::restore::{NewestRestore, RESEND_MARGIN, RESEND_REACH};
 use storybus_protocol::time::Millis;
+use storybus_protocol::trace_context::TraceContext;
 
 use super::additions::unusable;
 use super::conn::{Arg, Conn, Row, Sql};
@@ -19,6 +20,7 @@ use super::entry::RULE_CONFIRMED;
 use super::error::OutboxError;
 use super::lock::{self, Lock};
 use super::migrate::require_complete;
+use super::trace;
 use super::write::rows;
 use crate::message::PayloadHash;
 
@@ -63,30 +65,33 @@ static END_CLAIMS: LazyLock<Sql> = LazyLock::new(|| {
     )
 });
 
-/// The next deliveries to the bus `$1` since the time `$2`, after the id `$3`, for which `condition` holds. The last
+/// The next deliveries to the bus `$1` since the time `$2`, after the id `$3`, for which `condition` holds. The sixth
 /// column says whether one is within the reach of a resend, which `$4` adds to the database's time.
-fn deliveries(condition: &str) -> Sql {
-    Sql::new(&format!(
+async fn deliveries(
+    conn: &mut Conn<'_>,
+    condition: &str,
+    args: &[Arg<'_>],
+) -> Result<Vec<LostMessage>, sqlx::Error> {
+    let trace = trace::selected(trace::can_read(conn).await?);
+    let select = Sql::new(&format!(
         "SELECT l.id, l.key, l.payload, l.payload_hash, e.story_epoch,
-            CAST(CASE WHEN COALESCE(l.unsure_since, l.finished_at) > {{now}} + $4 THEN 1 ELSE 0 END AS BIGINT)
+            CAST(CASE WHEN COALESCE(l.unsure_since, l.finished_at) > {{now}} + $4 THEN 1 ELSE 0 END AS BIGINT), {trace}
          FROM sender_log AS l LEFT JOIN sender_story_epochs AS e ON e.target = l.target AND e.key = l.key
          WHERE l.id IN (SELECT c.id FROM sender_log AS c
             WHERE c.state = 'delivered' AND c.id > $3 AND c.target || '' = $1 AND c.finished_at >= $2 {condition}
             ORDER BY c.id LIMIT {MAX_LINES})
          ORDER BY l.id"
-    ))
-    .bound()
+    ));
+    let rows = conn.rows(&select.bound(), args).await?;
+    rows.iter().map(LostMessage::read).collect()
 }
 
-/// What a relay resends by itself.
-static LOST: LazyLock<Sql> = LazyLock::new(|| {
-    deliveries(&format!(
+/// The condition for what a relay resends by itself.
+static LOST: LazyLock<String> = LazyLock::new(|| {
+    format!(
         "AND COALESCE(c.unsure_since, c.finished_at) > {{now}} + $4 AND COALESCE(c.last_rule, '') <> '{RULE_CONFIRMED}'"
-    ))
+    )
 });
-
-/// What an operator's resend looks at.
-static DELIVERED: LazyLock<Sql> = LazyLock::new(|| deliveries(""));
 
 /// The deliveries of the lost period that [`LOST`] leaves out. Those beyond the reach of a resend are not among them,
 /// because the bus knows when its backup is that old.
@@ -117,6 +122,7 @@ pub(crate) struct LostMessage {
     /// Its bytes, or why it must not be resent.
     pub(crate) envelope: Result<Vec<u8>, &'static str>,
     pub(crate) story_epoch: Option<u64>,
+    pub(crate) trace: Option<TraceContext>,
 }
 
 impl LostMessage {
@@ -135,6 +141,7 @@ impl LostMessage {
             key: row.text(1)?,
             envelope,
             story_epoch: row.int_or_null(4)?.map(i64::unsigned_abs),
+            trace: trace::read(row, 6)?,
         })
     }
 }
@@ -270,9 +277,7 @@ pub(super) async fn next_page(
             Arg::Int(record.resend_after_id),
             reach,
         ];
-        for row in conn.rows(&LOST, &args).await? {
-            messages.push(LostMessage::read(&row)?);
-        }
+        messages = deliveries(&mut conn, &LOST, &args).await?;
         // Another relay that has completed the resend has counted them.
         if messages.is_empty()
             && record.known.restore != newest.restore
@@ -326,8 +331,7 @@ pub(super) async fn delivered_since(
     require_complete(&mut conn).await?;
     let reach = Arg::Int(offset - millis(RESEND_REACH));
     let args = [Arg::Text(target), Arg::Int(since.0), Arg::Int(after_id), reach];
-    let rows = conn.rows(&DELIVERED, &args).await?;
-    Ok(rows.iter().map(LostMessage::read).collect::<Result<_, _>>()?)
+    Ok(deliveries(&mut conn, "", &args).await?)
 }
 
 /// Deletes the epochs of messages that are gone. It reads the table once, in short statements.

@@ -89,6 +89,7 @@ impl AttemptContext<'_> {
             is_in_doubt: claim.was_in_doubt,
             follows_restore: claim.was_in_doubt && claim.last.rule.as_deref() == Some(DATABASE_CHANGED),
             known_restore: self.known_restore.as_ref(),
+            trace: claim.trace.as_ref(),
             has_given_up_database: &self.signals.has_given_up_database,
         }
     }

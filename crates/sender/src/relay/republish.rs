@@ -89,13 +89,14 @@ pub(super) async fn republish(
         key,
         envelope,
         story_epoch,
+        trace,
         ..
     } in page
     {
         match envelope {
             Ok(envelope) => {
                 keys_and_envelopes.push((key, envelope));
-                messages.push(ResentMessage::new(envelope, *story_epoch));
+                messages.push(ResentMessage::new(envelope, *story_epoch).with_trace(trace.as_ref()));
             }
             Err(why) => report(Republished {
                 key,

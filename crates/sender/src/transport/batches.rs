@@ -6,11 +6,11 @@ use std::collections::VecDeque;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use storybus_client::batch::BatchLine;
 use storybus_client::resend::{KnownRestore, PublishAttempt};
 use storybus_client::{Producer, batch};
+use storybus_protocol::trace_context::TraceContext;
 use tokio::sync::oneshot;
-
-use super::Outgoing;
 
 #[derive(Debug, Default)]
 pub(super) struct Batches(Mutex<VecDeque<Waiting>>);
@@ -19,8 +19,19 @@ pub(super) struct Batches(Mutex<VecDeque<Waiting>>);
 struct Waiting {
     message_id: String,
     envelope: Vec<u8>,
+    trace: Option<TraceContext>,
     answer: oneshot::Sender<PublishAttempt>,
     restore: Option<KnownRestore>,
+}
+
+impl Waiting {
+    fn line(&self) -> BatchLine<'_> {
+        BatchLine {
+            message_id: &self.message_id,
+            envelope: &self.envelope,
+            trace: self.trace.as_ref(),
+        }
+    }
 }
 
 impl std::fmt::Debug for Waiting {
@@ -35,18 +46,18 @@ impl Batches {
         &self,
         producer: &Producer,
         restore: Option<&KnownRestore>,
-        message: Outgoing<'_>,
+        line: BatchLine<'_>,
         timeout: Duration,
     ) -> Option<PublishAttempt> {
-        let envelope = message.body;
-        if !batch::is_line(envelope) {
+        if !batch::is_line(line.envelope) {
             return None;
         }
         let (answer, answered) = oneshot::channel();
         self.waiting().push_back(Waiting {
-            message_id: message.key.to_owned(),
+            message_id: line.message_id.to_owned(),
             restore: restore.cloned(),
-            envelope: envelope.to_vec(),
+            envelope: line.envelope.to_vec(),
+            trace: line.trace.cloned(),
             answer,
         });
         tokio::task::yield_now().await;
@@ -60,7 +71,7 @@ impl Batches {
             let alike = waiting
                 .iter()
                 .take_while(|attempt| attempt.restore == first.restore);
-            let lines = batch::fitting(alike.map(|attempt| attempt.envelope.as_slice()));
+            let lines = batch::fitting_lines(alike.map(Waiting::line));
             batches.push(send(producer, waiting.drain(..lines.max(1)).collect(), timeout));
         }
         futures::future::join_all(batches).await;
@@ -77,10 +88,7 @@ async fn send(producer: &Producer, attempts: Vec<Waiting>, timeout: Duration) {
     if attempts.len() < 2 {
         return;
     }
-    let messages: Vec<_> = attempts
-        .iter()
-        .map(|a| (a.message_id.as_str(), a.envelope.as_slice()))
-        .collect();
+    let messages = Vec::from_iter(attempts.iter().map(Waiting::line));
     let answers = producer
         .attempt_batch(attempts[0].restore.as_ref(), &messages, timeout)
         .await;

@@ -10,11 +10,13 @@ use async_trait::async_trait;
 use http::Method;
 use http::header::CACHE_CONTROL;
 use serde::Deserialize;
+use storybus_client::batch::BatchLine;
 use storybus_client::http::{Authorities, Http, NoReply, Options, Reply};
 use storybus_client::ports::SystemRandom;
 use storybus_client::resend::{KnownRestore, PublishAttempt};
 use storybus_client::{Producer, batch, message_id_of, text};
 use storybus_protocol::id::{CorrelationId, MessageId};
+use storybus_protocol::trace_context::TraceContext;
 use url::Url;
 
 pub use storybus_client::{BusConfig, BusConfigError};
@@ -85,6 +87,7 @@ impl BusTransport {
         &self,
         message: Outgoing<'_>,
         restore: Option<&KnownRestore>,
+        trace: Option<&TraceContext>,
         how: Attempt,
     ) -> PublishAttempt {
         let id = message_id_of(message.body);
@@ -94,7 +97,7 @@ impl BusTransport {
             Some(id) if !id.eq_ignore_ascii_case(message.key) => key_mismatch(message.key, id).into(),
             id => {
                 self.producer
-                    .attempt(restore, id, message.body, how.timeout)
+                    .attempt(restore, id, message.body, trace, how.timeout)
                     .await
             }
         }
@@ -116,7 +119,7 @@ impl From<Producer> for BusTransport {
 impl Transport for BusTransport {
     /// A rejected token needs no [`Attempt::new_credentials`]: the client has forgotten it already.
     async fn attempt(&self, message: Outgoing<'_>, how: Attempt) -> Answer {
-        self.attempt_alone(message, None, how).await.answer
+        self.attempt_alone(message, None, None, how).await.answer
     }
 
     /// A relay's first attempts go in batches. A retry goes alone, so that one message that makes a
@@ -131,12 +134,15 @@ impl Transport for BusTransport {
         {
             in_batch = self
                 .batches
-                .attempt(&self.producer, restore, claimed.message, how.timeout)
+                .attempt(&self.producer, restore, line_of(&claimed), how.timeout)
                 .await;
         }
         let attempt = match in_batch {
             Some(attempt) => attempt,
-            None => self.attempt_alone(claimed.message, restore, how).await,
+            None => {
+                self.attempt_alone(claimed.message, restore, claimed.trace, how)
+                    .await
+            }
         };
         delivery_of(attempt, restore)
     }
@@ -148,11 +154,9 @@ impl Transport for BusTransport {
             return Vec::new();
         };
         let story = story_of(first.message);
-        let fitting = run
-            .iter()
-            .take(batch::fitting(run.iter().map(|it| it.message.body)));
+        let fitting = run.iter().take(batch::fitting_lines(run.iter().map(line_of)));
         let of_story = fitting.take_while(|it| story.is_some() && story_of(it.message) == story);
-        let lines = Vec::from_iter(of_story.map(|it| (it.message.key, it.message.body)));
+        let lines = Vec::from_iter(of_story.map(line_of));
         if lines.len() < 2 {
             return Vec::new();
         }
@@ -176,6 +180,14 @@ impl Transport for BusTransport {
     /// 7 days.
     fn memory(&self) -> Duration {
         MEMORY
+    }
+}
+
+fn line_of<'a>(claimed: &Claimed<'a>) -> BatchLine<'a> {
+    BatchLine {
+        message_id: claimed.message.key,
+        envelope: claimed.message.body,
+        trace: claimed.trace,
     }
 }
 

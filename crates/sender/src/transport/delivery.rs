@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use storybus_client::resend::{KnownRestore, PublishAttempt};
+use storybus_protocol::trace_context::TraceContext;
 
 use super::Outgoing;
 use crate::answer::Answer;
@@ -27,6 +28,8 @@ pub struct Claimed<'a> {
     pub follows_restore: bool,
     /// For a [bus](super::Transport::bus) to which the relay resends messages after a restore.
     pub known_restore: Option<&'a KnownRestore>,
+    /// Only a bus gets it, because it may tell a partner of the sender's systems.
+    pub(crate) trace: Option<&'a TraceContext>,
     pub(crate) has_given_up_database: &'a AtomicBool,
 }
 

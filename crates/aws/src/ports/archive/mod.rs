@@ -35,10 +35,10 @@ use std::time::Duration;
 use async_trait::async_trait;
 use storybus_core::domain::archived::{Archived, Head, Order, Part, Position, Selection, TimeRange};
 use storybus_core::domain::time::Millis;
-use storybus_core::domain::trace_context::TraceContext;
 use storybus_core::ports::archive::{HeadQuery, PartLimits};
 use storybus_core::ports::{Archive, Clock, StoreError};
 use storybus_protocol::id::{CorrelationId, MessageId, WorkspaceId};
+use storybus_protocol::trace_context::TraceContext;
 
 pub use self::archiver::Archiver;
 use self::place::Place;

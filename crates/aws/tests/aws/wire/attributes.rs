@@ -5,9 +5,9 @@ use serde_json::json;
 use storybus_core::domain::archived::Position;
 use storybus_core::domain::filter::Filter;
 use storybus_core::domain::message::{MAX_BODY, MAX_WITH_ATTRIBUTES};
-use storybus_core::domain::trace_context::TraceContext;
 use storybus_core::ports::Random as _;
 use storybus_core::ports::queue_control::Redelivery;
+use storybus_protocol::trace_context::TraceContext;
 use storybus_testkit::SeededRandom;
 use storybus_testkit::suite::sample::Letter;
 

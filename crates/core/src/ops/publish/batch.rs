@@ -8,6 +8,7 @@ use storybus_json::Value;
 use storybus_protocol::batch::{MAX_BYTES, MAX_LINES};
 use storybus_protocol::id::CorrelationId;
 use storybus_protocol::rule;
+use storybus_protocol::trace_context::TraceContext;
 
 use super::check::{self, Text};
 use super::{PublishRequest, Published};
@@ -39,6 +40,8 @@ impl Bus {
     /// returned, but `503 batch.not_attempted` for the rest of a story after a line that is not
     /// accepted.
     ///
+    /// `traces` counts only if it has an entry for each line. A line without a context has that of the batch.
+    ///
     /// # Errors
     ///
     /// The batch is empty or too large, or has a byte-order mark. Then nothing is published.
@@ -46,17 +49,24 @@ impl Bus {
         &self,
         caller: &Caller,
         batch: &PublishRequest,
+        traces: &[Option<TraceContext>],
     ) -> Result<Vec<Result<Published, Refusal>>, Refusal> {
         require_newest_restore(&caller.workspace, batch.known_restore, self.ports.clock.now())?;
+        let lines = split(&batch.body)?;
+        let traces = if traces.len() == lines.len() { traces } else { &[] };
         let request = |(place, line): (usize, Bytes)| PublishRequest {
             body: Body::Complete(line),
             idempotency_key: None,
-            trace: batch.trace.clone(),
+            trace: traces
+                .get(place)
+                .cloned()
+                .flatten()
+                .or_else(|| batch.trace.clone()),
             known_restore: batch.known_restore,
             story_epochs: Vec::from_iter(batch.story_epochs.get(place).copied()),
             deadline: batch.deadline,
         };
-        let requests: Vec<_> = split(&batch.body)?.into_iter().enumerate().map(request).collect();
+        let requests: Vec<_> = lines.into_iter().enumerate().map(request).collect();
         let stories = stories(&requests).into_iter();
         let stories: Vec<_> = stories.map(|story| self.publish_story(caller, story)).collect();
         let mut results = stream::iter(stories).buffer_unordered(AT_ONCE).concat().await;

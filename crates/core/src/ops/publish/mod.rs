@@ -33,7 +33,7 @@ use crate::domain::connection::{Producer, Role};
 use crate::domain::message::Body;
 use crate::domain::refusal::{Refusal, RefusalKind};
 use crate::domain::time::Millis;
-use crate::domain::trace_context::TraceContext;
+use storybus_protocol::trace_context::TraceContext;
 
 /// A request to publish.
 #[derive(Debug, Clone)]

@@ -1,15 +1,18 @@
 //! From the table into the outbox.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use storybus_sender::message::Message;
-use storybus_sender::outbox::{ArrivalStatus, EnqueueError, Enqueued, Entry, Filter, OutboxError, State};
+use storybus_sender::outbox::{
+    ArrivalStatus, EnqueueError, EnqueueOptions, Enqueued, Entry, Filter, OutboxError, State,
+};
 use storybus_sender::ports::Clock as _;
-use storybus_sender::{Key, Target};
+use storybus_sender::{Key, Target, TraceContext};
 
 use super::pace::Lock;
 use super::results::{RowResult, RowUpdate};
-use super::row::{COLUMNS, TableRow};
+use super::row::{COLUMNS, TableRow, text};
 use super::server::{BY_ID, BY_STATE, IS_READ_ONLY, TableConnection, column, list};
 use super::{TableError, TableReader};
 use crate::relay::KEY_REUSED;
@@ -17,6 +20,8 @@ use crate::relay::portions::BatchPortions;
 
 /// The rule of a row that no outbox takes.
 const INVALID_ROW: &str = "table.invalid_row";
+/// How often a relay looks whether the table has got the columns for trace contexts.
+const TRACE_CHECK: Duration = Duration::from_secs(10);
 
 /// A row to enqueue, and since when its message may have arrived.
 pub(super) struct RowToEnqueue {
@@ -170,7 +175,10 @@ impl TableReader {
         self.has_new_doubts |= intakes.iter().any(|it| it.unsure_since.is_some());
         let by_id = BTreeMap::from_iter(intakes.iter().map(|it| (it.row.id, it)));
         let ids = list(by_id.keys());
-        let select = format!("SELECT id, content_type, payload FROM {BY_ID} WHERE id IN ({ids}) ORDER BY id");
+        let trace = self.trace_columns(server).await?;
+        let select =
+            format!("SELECT id, content_type, payload, {trace} FROM {BY_ID} WHERE id IN ({ids}) ORDER BY id");
+        let mut options = Vec::new();
         let (mut outcomes, mut valid, mut messages) = (Outcomes::default(), Vec::new(), Vec::new());
         for found in server.query(select).await? {
             let Some(&intake) = by_id.get(&column(&found, 0)?) else {
@@ -182,6 +190,12 @@ impl TableReader {
                 Ok(message) => {
                     valid.push(intake);
                     messages.push(message);
+                    let [parent, state] =
+                        [column(&found, 3)?, column(&found, 4)?].map(|it: Option<&[u8]>| it.map(text));
+                    options.push(EnqueueOptions {
+                        unsure_since: intake.unsure_since,
+                        trace: parent.and_then(|it| TraceContext::of_headers(&it, state.as_deref())),
+                    });
                 }
                 Err(invalid) => outcomes.failed.push(FailedRow {
                     intake,
@@ -191,7 +205,7 @@ impl TableReader {
                 }),
             }
         }
-        self.commit(&valid, messages, &mut outcomes).await?;
+        self.commit(&valid, messages, &options, &mut outcomes).await?;
         let mut updates = outcomes.new;
         // If a message was purged just now, a sweep finds its row.
         let known = self.look_up(outcomes.known).await?.into_iter();
@@ -200,19 +214,35 @@ impl TableReader {
         self.write(server, &updates).await
     }
 
+    /// The expressions for a row's trace context. A table of an earlier release has no columns for it, and may get them
+    /// at any time.
+    async fn trace_columns(&mut self, server: &mut TableConnection) -> Result<&'static str, TableError> {
+        let now = self.clock.elapsed();
+        if self.trace_check_at.is_some_and(|at| at <= now) {
+            let are_there = "(SELECT COUNT(*) FROM information_schema.columns WHERE table_schema = DATABASE()
+                AND table_name = 'storybus_outgoing' AND column_name IN ('traceparent', 'tracestate')
+                AND FIND_IN_SET('select', privileges)) = 2";
+            self.trace_check_at = (!server.holds(are_there).await?).then_some(now + TRACE_CHECK);
+        }
+        Ok(match self.trace_check_at {
+            None => "LEFT(traceparent, 4096), LEFT(tracestate, 4096)",
+            Some(_) => "NULL, NULL",
+        })
+    }
+
     /// Enqueues the message of each of these rows.
     async fn commit<'a>(
         &mut self,
         intakes: &[&'a RowToEnqueue],
         messages: Vec<Message>,
+        options: &[EnqueueOptions],
         outcomes: &mut Outcomes<'a>,
     ) -> Result<(), TableError> {
-        let doubts = Vec::from_iter(intakes.iter().map(|it| it.unsure_since));
         let mut portions = BatchPortions::of(messages.len());
         while let Some(portion) = portions.current() {
             let outbox = &self.context.outbox;
             match outbox
-                .enqueue_in_doubt(&messages[portion.clone()], &doubts[portion.clone()])
+                .enqueue_with(&messages[portion.clone()], &options[portion.clone()])
                 .await
             {
                 Ok(enqueued) => {

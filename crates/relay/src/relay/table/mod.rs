@@ -145,6 +145,7 @@ impl TableTask {
             lookahead: Lookahead::default(),
             latest: None,
             has_new_doubts: false,
+            trace_check_at: None,
         };
         Self {
             task: tokio::spawn(reader.run()),
@@ -210,6 +211,8 @@ struct TableReader {
     latest: Option<(Target, Key)>,
     /// Whether messages were enqueued in doubt whose document numbers may not be reserved.
     has_new_doubts: bool,
+    /// While the table has no columns for trace contexts, when to look again, by the steady clock.
+    trace_check_at: Option<Duration>,
 }
 
 /// Stops the relay when the task ends first, even by a panic: without it, the relay would look well and take no row.
@@ -248,6 +251,7 @@ impl TableReader {
     async fn use_one_connection(&mut self) -> Result<UnsentRows, TableError> {
         // A restored table has other rows under the same ids.
         self.locked = LockedRows::default();
+        self.trace_check_at = Some(Duration::ZERO);
         let mut server = TableConnection::connect(&self.options.address).await?;
         if self.acquire(&mut server).await? {
             let worked = self.work(&mut server).await;

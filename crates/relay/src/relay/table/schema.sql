@@ -21,9 +21,20 @@ CREATE TABLE IF NOT EXISTS storybus_outgoing (
     last_rule TEXT,
     last_detail TEXT,
     payload LONGBLOB NOT NULL CHECK (LENGTH(payload) <= 16777216),
+    -- The optional W3C trace context. An invalid one is ignored.
+    traceparent LONGBLOB,
+    tracestate LONGBLOB,
     UNIQUE KEY storybus_outgoing_key (target, message_key),
     KEY storybus_outgoing_state (state, id)
 ) ENGINE=InnoDB ROW_FORMAT=DYNAMIC DEFAULT CHARSET=utf8mb4;
+
+-- A table of an earlier release lacks the last two columns. MySQL has no ADD COLUMN IF NOT EXISTS.
+SET @storybus_upgrade = IF(EXISTS (SELECT 1 FROM information_schema.columns
+        WHERE table_schema = DATABASE() AND table_name = 'storybus_outgoing' AND column_name = 'traceparent'),
+    'DO 0', 'ALTER TABLE storybus_outgoing ADD COLUMN traceparent LONGBLOB, ADD COLUMN tracestate LONGBLOB');
+PREPARE storybus_upgrade FROM @storybus_upgrade;
+EXECUTE storybus_upgrade;
+DEALLOCATE PREPARE storybus_upgrade;
 
 -- Which outbox has the messages of the unfinished rows. The relay writes its one row.
 CREATE TABLE IF NOT EXISTS storybus_outgoing_owner (
@@ -47,8 +58,8 @@ CREATE TABLE IF NOT EXISTS storybus_saves (
     message_type VARBINARY(256) NOT NULL DEFAULT 'story.context' CHECK (LENGTH(message_type) <= 255),
     originating_system VARBINARY(4097) NOT NULL CHECK (LENGTH(originating_system) <= 4096),
     topic VARBINARY(1001) CHECK (LENGTH(topic) <= 1000),
-    traceparent BLOB,
-    tracestate BLOB,
+    traceparent LONGBLOB,
+    tracestate LONGBLOB,
     created_at BIGINT NOT NULL DEFAULT (TIMESTAMPDIFF(MICROSECOND, '1970-01-01 00:00:00', UTC_TIMESTAMP(3)) DIV 1000),
     -- The relay writes these, and sets the payload of a finished row to NULL.
     state VARCHAR(12) NOT NULL DEFAULT 'new',

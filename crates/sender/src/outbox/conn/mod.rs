@@ -34,6 +34,7 @@ use sqlx::Connection as _;
 use sqlx::postgres::PgConnection;
 #[cfg(feature = "sqlite")]
 use sqlx::sqlite::SqliteConnection;
+use storybus_protocol::trace_context::TraceContext;
 
 pub use shared::{Member, Rounds};
 pub use statement::{Arg, Reply, Row, Sql, Statement};
@@ -51,6 +52,8 @@ pub struct Conn<'c> {
     is_own: bool,
     /// The statements that go with the next query. `None`: each is sent at once.
     deferred: Option<&'c mut Vec<String>>,
+    /// The trace context of the messages that are enqueued through it.
+    pub(super) trace: Option<&'c TraceContext>,
 }
 
 #[derive(Debug)]
@@ -84,7 +87,16 @@ impl<'c> Conn<'c> {
             time_limit: None,
             is_own: false,
             deferred: None,
+            trace: None,
         }
+    }
+
+    /// Gives this trace context to each message that is saved or enqueued through the connection.
+    ///
+    /// An outbox without the columns for it takes the message alone. To find out costs one more statement.
+    #[must_use]
+    pub fn with_trace(self, trace: Option<&'c TraceContext>) -> Self {
+        Self { trace, ..self }
     }
 
     /// The same connection, which keeps [deferred](Self::defer) statements in this list.
@@ -109,6 +121,7 @@ impl Conn<'_> {
             time_limit: self.time_limit,
             is_own: self.is_own,
             deferred: self.deferred.as_deref_mut(),
+            trace: self.trace,
         }
     }
 

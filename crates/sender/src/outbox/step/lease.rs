@@ -9,7 +9,7 @@ use storybus_protocol::time::Millis;
 
 use super::super::conn::{Arg, Conn, Reply, Sql, Statement};
 use super::super::write::rows;
-use super::super::{OutboxError, lock};
+use super::super::{OutboxError, lock, trace};
 use super::due::{DueMessage, MAX_UNCOUNTED_CLAIMS};
 use super::{Claim, ClaimKind, ClaimRequest, StepOutcome, StepRequest, UnwritableRow, row_by_row};
 use crate::message::PayloadHash;
@@ -19,18 +19,22 @@ const MAX_BYTES_AS_TEXT: u64 = 512 * 1024;
 
 /// Claims the rows `$1` at the time `$2` for the owner `$3`, until `$4`. It puts each message in doubt before any request,
 /// because the relay may die before it can write a result.
-pub(in crate::outbox) static CLAIM: LazyLock<Sql> = LazyLock::new(|| {
-    Sql::new(
+fn claim_sql(has_trace_columns: bool) -> Sql {
+    let trace = trace::selected(has_trace_columns);
+    Sql::new(&format!(
         "UPDATE sender_log SET attempts = attempts + v.counted, round_attempts = round_attempts + v.counted, fence = fence + 1,
             rounds_since = COALESCE(rounds_since, CASE v.counted WHEN 1 THEN $2 END),
             first_attempt_at = COALESCE(first_attempt_at, CASE v.counted WHEN 1 THEN $2 END), last_attempt_at = $2,
             unsure_since = COALESCE(unsure_since, $2), lease_owner = $3, lease_until = $4, due_at = $4, turn = v.to_turn
          FROM (SELECT CAST(value ->> 0 AS BIGINT) AS of_id, CAST(value ->> 1 AS BIGINT) AS counted, value ->> 2 AS to_turn
-               FROM {rows}) AS v
+               FROM {{rows}}) AS v
          WHERE id = v.of_id
-         RETURNING id, payload, content_type, payload_hash",
-    )
-});
+         RETURNING id, payload, content_type, payload_hash, {trace}"
+    ))
+}
+
+pub(in crate::outbox) static CLAIM: LazyLock<Sql> = LazyLock::new(|| claim_sql(true));
+static CLAIM_WITHOUT_TRACE: LazyLock<Sql> = LazyLock::new(|| claim_sql(false));
 
 /// A plain `INSERT` into SQLite cannot compute the hash, so the first claim stores it.
 static FILL_HASH: LazyLock<Sql> = LazyLock::new(|| {
@@ -110,7 +114,12 @@ pub(super) async fn claim_chosen(
         Arg::Int(now.plus(request.lease).0),
     ];
     let is_large = chosen.iter().map(|it| it.message.size).sum::<u64>() > MAX_BYTES_AS_TEXT;
-    let claim = if is_large { CLAIM.bound() } else { CLAIM.clone() };
+    let claim: &Sql = if step.has_trace_columns {
+        &CLAIM
+    } else {
+        &CLAIM_WITHOUT_TRACE
+    };
+    let claim = if is_large { claim.bound() } else { claim.clone() };
     let mut replies = conn.batch(&[&[(&claim, &args[..])], then].concat()).await?;
     let mut written = HashMap::with_capacity(chosen.len());
     for row in replies.remove(0).rows {
@@ -122,7 +131,7 @@ pub(super) async fn claim_chosen(
             continue;
         };
         let (body, content_type) = (Bytes::from(row.bytes(1)?), row.text_or_null(2)?);
-        let hash = row.bytes_or_null(3)?;
+        let (hash, trace) = (row.bytes_or_null(3)?, trace::read(&row, 4)?);
         drop(row);
         if hash.is_none() {
             let args = [Arg::Int(message.id), Arg::Bytes(&PayloadHash::of(&body).0)];
@@ -135,6 +144,7 @@ pub(super) async fn claim_chosen(
             body,
             hash,
             content_type,
+            trace,
             kind: *kind,
             is_counted: one.is_counted(),
             fence: message.fence + 1,

@@ -59,6 +59,7 @@ use bytes::Bytes;
 use serde::Serialize;
 use storybus_client::resend::KnownRestore;
 use storybus_protocol::time::Millis;
+use storybus_protocol::trace_context::TraceContext;
 
 use self::survey::{BacklogSurvey, SurveyResult};
 use super::conn::{Arg, Conn, Reply, Sql, Statement};
@@ -146,6 +147,8 @@ pub(crate) struct StepRequest<'a> {
     /// No delay and no lease is longer than this. A message that is due later was written before the database's clock
     /// was set back.
     pub(crate) horizon: Duration,
+    /// Whether the claims can read each message's trace context.
+    pub(crate) has_trace_columns: bool,
 }
 
 impl StepRequest<'_> {
@@ -162,6 +165,8 @@ pub(crate) struct DatabaseWatch {
     /// For each bus, the newest restore whose lost messages the outbox has resent. Each publish names it.
     pub(crate) known_restores: BTreeMap<String, KnownRestore>,
     pub(crate) recovery: RecoveryProgress,
+    /// While the relay cannot read the columns for trace contexts, when it looks again, by its steady clock.
+    pub(crate) trace_check_at: Option<Duration>,
     clock: rewind::ClockWatch,
 }
 
@@ -208,6 +213,7 @@ pub(crate) struct Claim {
     /// The stored SHA-256 of the body. It is `None` if the row had none, and this claim has stored it.
     pub(crate) hash: Option<Vec<u8>>,
     pub(crate) content_type: Option<String>,
+    pub(crate) trace: Option<TraceContext>,
     pub(crate) kind: ClaimKind,
     /// Whether the row already counts this claim's attempt. Otherwise the attempt's result does.
     pub(crate) is_counted: bool,

@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::Run;
 use super::recovery::RecoveryFailure;
 use crate::outbox::step::{self, DatabaseWatch, StepOutcome, StepRequest};
-use crate::outbox::{OutboxError, OwnedConnection, Trouble, require_complete, resends};
+use crate::outbox::{OutboxError, OwnedConnection, Trouble, require_complete, resends, trace};
 use crate::relay::Relay;
 use crate::relay::attempt::FinishedAttempt;
 use crate::relay::scope::Scope;
@@ -18,6 +18,8 @@ const FIRST_PAUSE: Duration = Duration::from_millis(100);
 pub(super) const LONGEST_PAUSE: Duration = Duration::from_secs(5);
 /// How long a run that has to end, such as that of `storybus send`, waits for a failing database.
 const PATIENCE: Duration = Duration::from_secs(30);
+/// How often a relay looks whether a migration has added the columns for trace contexts.
+const TRACE_CHECK: Duration = Duration::from_secs(10);
 
 impl Relay {
     /// Takes a step within its time limit. It connects if it has to, and keeps the connection only after a success.
@@ -39,8 +41,18 @@ impl Relay {
                         .connect(&mut own.conn(), self.outbox.file())
                         .await?;
                     watches.known_restores = resends::known_restores(&mut own.conn()).await?;
+                    watches.trace_check_at = Some(Duration::ZERO);
                     own
                 }
+            };
+            let now = self.clock.elapsed();
+            if watches.trace_check_at.is_some_and(|at| at <= now) {
+                let can_read = trace::can_read(&mut own.conn()).await?;
+                watches.trace_check_at = (!can_read).then_some(now + TRACE_CHECK);
+            }
+            let step = &StepRequest {
+                has_trace_columns: watches.trace_check_at.is_none(),
+                ..*step
             };
             self.continue_recovery(&mut watches.recovery, recovery_failure)
                 .await;

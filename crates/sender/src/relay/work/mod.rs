@@ -190,6 +190,8 @@ impl Run<'_> {
                 clock_offset,
                 is_row_by_row: self.state.is_row_by_row,
                 horizon: horizons.fold(FAR, Duration::max),
+                // Only the connection tells.
+                has_trace_columns: false,
             };
             let mut step = pin!(relay.step(
                 &mut connection,

@@ -4,6 +4,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use storybus_client::text::is_object;
 use storybus_protocol::time::Millis;
+use storybus_protocol::trace_context::TraceContext;
 use storybus_protocol::{StoryType, rule};
 
 use super::INVALID_ROW;
@@ -55,6 +56,8 @@ pub(super) struct SaveRow {
     pub(super) refused_at: Option<Millis>,
     pub(super) fault: Option<String>,
     pub(super) payload: Vec<u8>,
+    /// From `traceparent` and `tracestate`.
+    pub(super) trace: Option<TraceContext>,
 }
 
 /// The members of a payload that decide whether it is a takedown of its row's story.

@@ -11,11 +11,14 @@ use super::save::{SaveReason, SaveRow};
 use super::story::{AcceptedSnapshot, KnownStory};
 use crate::message::Target;
 use crate::outbox::extension::{Arg, Row, Sql};
-use crate::outbox::write;
-use crate::outbox::{Conn, OutboxError, SaveResult, SaveState, State, lock};
+use crate::outbox::{Conn, OutboxError, SaveResult, SaveState, State, lock, trace, write};
 
-/// The most saves that a step settles, and the most stories that it examines for a new one.
-pub(super) const MAX_ROWS: usize = 256;
+/// The most saves that a step settles, and the most stories that it examines for a new one. On SQLite, the
+/// application cannot write during a step. PostgreSQL may be far away, and each step costs its round trips.
+const MAX_ROWS_ON_SQLITE: usize = 256;
+const MAX_ROWS_ON_POSTGRES: usize = 2_000;
+/// Further saves stay new if those of so many steps are pending, because each step compares all with their messages.
+const MAX_PENDING_STEPS: usize = 4;
 /// A step loads no further save once it has this many bytes.
 const MAX_BYTES: i64 = 8 * 1024 * 1024;
 
@@ -28,13 +31,20 @@ const SIZE: &str =
     + COALESCE(octet_length(t.snapshot), 0) + COALESCE(octet_length(t.last_state), 0)
     + COALESCE(octet_length(o.payload), 0) AS BIGINT)";
 
+/// A statement with each database's most rows.
+fn with_max_rows(text: impl Fn(usize) -> String) -> Sql {
+    Sql::each(&text(MAX_ROWS_ON_SQLITE), &text(MAX_ROWS_ON_POSTGRES))
+}
+
 /// The id and the size of each save whose message has another state, or is gone.
 pub(super) static UNSETTLED: LazyLock<Sql> = LazyLock::new(|| {
-    Sql::new(&format!(
-        "SELECT s.id, {SIZE} FROM storybus_saves AS s {JOINS}
+    with_max_rows(|max_rows| {
+        format!(
+            "SELECT s.id, {SIZE} FROM storybus_saves AS s {JOINS}
          WHERE s.state IN ('pending', 'parked') AND s.target = $1 AND COALESCE(o.state, '') <> s.state
-         ORDER BY s.id LIMIT {MAX_ROWS}"
-    ))
+         ORDER BY s.id LIMIT {max_rows}"
+        )
+    })
 });
 
 static PENDING: LazyLock<Sql> =
@@ -53,18 +63,20 @@ static NEXT: LazyLock<Sql> = LazyLock::new(|| {
     let first_story = first("story_id", "n.story_id >= $2");
     let next_story = first("story_id", "n.story_id > waiting.story_id");
     let first_save = first("id", "n.story_id = waiting.story_id");
-    Sql::new(&format!(
+    with_max_rows(|max_rows| {
+        format!(
         "WITH RECURSIVE waiting (position, story_id) AS (
             SELECT 0, {first_story}
             UNION ALL
-            SELECT position + 1, {next_story} FROM waiting WHERE story_id IS NOT NULL AND position < {MAX_ROWS})
+            SELECT position + 1, {next_story} FROM waiting WHERE story_id IS NOT NULL AND position < {max_rows})
          SELECT s.id, {SIZE}, waiting.story_id FROM waiting
          LEFT JOIN storybus_saves AS s ON s.id = {first_save}
             AND NOT EXISTS (SELECT 1 FROM storybus_saves AS u
                 WHERE u.state IN ('pending', 'parked') AND u.target = $1 AND u.story_id = waiting.story_id)
          {JOINS}
          WHERE waiting.story_id IS NOT NULL ORDER BY waiting.position"
-    ))
+    )
+    })
 });
 
 static LOAD: LazyLock<Sql> = LazyLock::new(|| {
@@ -73,7 +85,8 @@ static LOAD: LazyLock<Sql> = LazyLock::new(|| {
             "SELECT s.id, s.save_key, s.story_id, s.state, s.message_type, {system}, s.topic, s.created_at,
                 s.message_id, s.refusals, s.refused_at, s.fault, {payload},
                 t.generation, t.read_at, t.snapshot, t.last_state,
-                o.state, o.last_status, o.last_rule, o.last_detail, o.payload
+                o.state, o.last_status, o.last_rule, o.last_detail, o.payload,
+                substr(s.traceparent, 1, 4096), substr(s.tracestate, 1, 4096)
              FROM storybus_saves AS s {JOINS}
              WHERE s.id {{in}} SELECT CAST(value ->> 0 AS BIGINT) FROM {{rows}} {{end}} ORDER BY s.id"
         )
@@ -157,9 +170,9 @@ pub(super) struct StoryUpdate {
 
 /// The ids of the first of these rows that fit into a step, and how many rows that covers. Each row begins with an
 /// id or `NULL`, and a size.
-fn within_limits(rows: &[Row]) -> Result<(Vec<i64>, usize), sqlx::Error> {
+fn within_limits(rows: &[Row], max_rows: usize) -> Result<(Vec<i64>, usize), sqlx::Error> {
     let (mut ids, mut covered, mut bytes) = (Vec::new(), 0, 0);
-    for row in rows.iter().take(MAX_ROWS) {
+    for row in rows.iter().take(max_rows) {
         if bytes >= MAX_BYTES {
             break;
         }
@@ -179,34 +192,42 @@ pub(super) struct SaveTables<'a> {
 }
 
 impl SaveTables<'_> {
+    fn max_rows(&self) -> usize {
+        if self.conn.is_postgres() {
+            MAX_ROWS_ON_POSTGRES
+        } else {
+            MAX_ROWS_ON_SQLITE
+        }
+    }
+
     /// Loads the first of the saves that [`UNSETTLED`] has found. The flag says whether more may wait.
     pub(super) async fn load_unsettled(
         &mut self,
         found: &[Row],
     ) -> Result<(Vec<LoadedSave>, bool), OutboxError> {
-        let (ids, covered) = within_limits(found)?;
+        let (ids, covered) = within_limits(found, self.max_rows())?;
         Ok((
             self.load(&ids).await?,
-            covered < found.len() || covered == MAX_ROWS,
+            covered < found.len() || covered == self.max_rows(),
         ))
     }
 
     /// Loads the next save of each story from `first_story` on, and names the story at which a further step goes on.
-    /// `None` if `max_pending` saves are pending.
+    /// `None` if too many saves are pending.
     pub(super) async fn load_next(
         &mut self,
         first_story: &str,
-        max_pending: i64,
     ) -> Result<Option<(Vec<LoadedSave>, Option<String>)>, OutboxError> {
         let args = [self.target.as_str(), first_story].map(Arg::Text);
         let replies = self.conn.batch(&[(&PENDING, &args[..1]), (&NEXT, &args)]).await?;
         let [pending, next] = &replies[..] else {
             return Err(sqlx::Error::RowNotFound.into());
         };
-        if pending.rows.first().ok_or(sqlx::Error::RowNotFound)?.int(0)? >= max_pending {
+        let pending = pending.rows.first().ok_or(sqlx::Error::RowNotFound)?.int(0)?;
+        if pending.unsigned_abs() >= (MAX_PENDING_STEPS * self.max_rows()) as u64 {
             return Ok(None);
         }
-        let (ids, covered) = within_limits(&next.rows)?;
+        let (ids, covered) = within_limits(&next.rows, self.max_rows())?;
         let next_story = next.rows.get(covered).map(|row| row.text(2)).transpose()?;
         Ok(Some((self.load(&ids).await?, next_story)))
     }
@@ -235,6 +256,7 @@ impl SaveTables<'_> {
             refused_at: row.int_or_null(10)?.map(Millis),
             fault: row.text_or_null(11)?,
             payload: row.bytes_or_null(12)?.unwrap_or_default(),
+            trace: trace::read(row, 22)?,
         };
         let last_state = row.text_or_null(16)?;
         let story = KnownStory {

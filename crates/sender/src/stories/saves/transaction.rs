@@ -14,11 +14,8 @@ use super::{INVALID_ROW, SaveStep};
 use crate::message::{Message, Target};
 use crate::outbox::extension::{Arg, Session, Sql};
 use crate::outbox::lock::{self, Lock};
-use crate::outbox::{EnqueueError, OutboxError, SaveResult, SaveState, Trouble, enqueue};
+use crate::outbox::{EnqueueError, OutboxError, SaveResult, SaveState, Trouble, enqueue_each};
 use crate::ports::Random;
-
-/// Further saves stay new, because each step compares all pending ones with their messages.
-const MAX_PENDING: i64 = 2_000;
 
 /// A save's id and its number of refusals. A snapshot that was read for it counts only while both are the same.
 pub(super) type ReadKey = (i64, i64);
@@ -73,11 +70,7 @@ pub(super) async fn run(
     transaction.outcome.has_more_results = has_more;
     transaction.outcome.has_freed_story = !saves.is_empty() && !request.first_story.is_empty();
     transaction.settle(saves).await?;
-    match transaction
-        .tables
-        .load_next(request.first_story, MAX_PENDING)
-        .await?
-    {
+    match transaction.tables.load_next(request.first_story).await? {
         Some((saves, next_story)) => {
             transaction.outcome.next_story = next_story;
             transaction
@@ -175,7 +168,7 @@ impl SaveTransaction<'_> {
                 stories.push(self.tables.story_update(&story_id, story));
             }
         }
-        let reasons = self.enqueue(&messages).await?;
+        let reasons = self.enqueue(&sending, &messages).await?;
         for ((mut save, message), reason) in sending.into_iter().zip(messages).zip(reasons) {
             let state = if reason.is_some() {
                 SaveState::NotEnqueued
@@ -191,24 +184,25 @@ impl SaveTransaction<'_> {
     }
 
     /// Returns for each message why it is not enqueued, if it is not.
-    async fn enqueue(&mut self, messages: &[Message]) -> Result<Vec<Option<SaveReason>>, OutboxError> {
-        let conn = &mut self.tables.conn;
-        let (members, rounds) = conn.share(messages.len());
-        let mut tasks = Vec::with_capacity(messages.len());
-        for (member, message) in members.into_iter().zip(messages) {
-            tasks.push(async move {
-                match enqueue(member.conn(), message).await {
-                    Ok(_) => Ok(None),
-                    Err(EnqueueError::KeyReused { .. }) => {
-                        let detail = "an earlier event had this save_key: leave the column to its default";
-                        Ok(Some(SaveReason::new(INVALID_ROW, detail)))
-                    }
-                    Err(EnqueueError::Outbox(error)) => Err(error),
-                    Err(error) => Err(OutboxError::Database(Trouble::new(error.to_string()))),
-                }
-            });
-        }
-        rounds.run(conn, tasks).await.map_err(|(_, error)| error)
+    async fn enqueue(
+        &mut self,
+        saves: &[SaveRow],
+        messages: &[Message],
+    ) -> Result<Vec<Option<SaveReason>>, OutboxError> {
+        let traces = Vec::from_iter(saves.iter().map(|save| save.trace.as_ref()));
+        let results = match enqueue_each(&mut self.tables.conn, messages, &traces).await {
+            Ok(results) => results,
+            Err(EnqueueError::Outbox(error)) => return Err(error),
+            Err(error) => return Err(OutboxError::Database(Trouble::new(error.to_string()))),
+        };
+        let reason = |error| match error {
+            EnqueueError::KeyReused { .. } => SaveReason::new(
+                INVALID_ROW,
+                "an earlier event had this save_key: leave the column to its default",
+            ),
+            error => SaveReason::new(INVALID_ROW, error.to_string()),
+        };
+        Ok(results.into_iter().map(|it| it.err().map(reason)).collect())
     }
 
     fn update(&mut self, save: SaveRow, state: SaveState, reason: Option<SaveReason>) -> SaveUpdate {

@@ -280,7 +280,7 @@ impl<'a> Iterator for Heads<'a> {
 
 #[cfg(test)]
 mod tests {
-    use storybus_core::domain::trace_context::TraceContext;
+    use storybus_protocol::trace_context::TraceContext;
 
     use super::*;
 

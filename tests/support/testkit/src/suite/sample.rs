@@ -7,10 +7,10 @@ use storybus_core::domain::filter::{Filter, TypePattern};
 use storybus_core::domain::job::{Job, JobState, Work};
 use storybus_core::domain::message::{About, Attributes};
 use storybus_core::domain::time::Millis;
-use storybus_core::domain::trace_context::TraceContext;
 use storybus_core::ports::audit::AuditEntry;
 use storybus_json::Document;
 use storybus_protocol::id::{ConnectionId, CorrelationId, MessageId, WorkspaceId};
+use storybus_protocol::trace_context::TraceContext;
 use storybus_som::story::StoryState;
 
 /// What a story's snapshot with this sequence number leaves behind: an asset, a reviewed assertion, some members.

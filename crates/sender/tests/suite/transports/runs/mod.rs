@@ -2,6 +2,7 @@
 
 mod model_bus;
 mod simulation;
+mod trace;
 
 use std::sync::Arc;
 use std::time::Duration;

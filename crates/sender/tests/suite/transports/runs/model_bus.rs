@@ -77,7 +77,7 @@ impl BusState {
         if seen.method == "HEAD" {
             return answer(200, "");
         }
-        if seen.header("storybus-known-restore") != Some(&self.restore.to_string()) {
+        if seen.header("storybus-known-restore").unwrap_or("0") != self.restore.to_string() {
             return whole(refusal(503, "bus.restored"));
         }
         let values = serde_json::Deserializer::from_slice(&seen.body).into_iter();

@@ -4,6 +4,7 @@
 //! It is no part of the message's content, because a retry has another span. Headers that are not
 //! valid are ignored: tracing never makes a publish fail.
 
+use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
 use serde::{Deserialize, Serialize};
 
 /// The name of the header, and of the message attribute.
@@ -11,6 +12,13 @@ pub const TRACEPARENT: &str = "traceparent";
 /// The same for the state of tracing systems.
 pub const TRACESTATE: &str = "tracestate";
 
+/// The header of a batch. It has an entry for each line, with commas between them. An entry is empty, or a
+/// `traceparent`, which `;` and the percent-encoded `tracestate` may follow.
+pub const BATCH_HEADER: &str = "storybus-trace-contexts";
+
+/// A batch ends before its header passes this many bytes, because many proxies allow 8 KB for all headers.
+const MAX_BATCH_HEADER: usize = 4_096;
+const ENCODED_IN_BATCH: &AsciiSet = &CONTROLS.add(b' ').add(b'"').add(b'%').add(b',').add(b';');
 /// The length of the four fields that every version of `traceparent` begins with.
 const PARENT_LEN: usize = 55;
 /// The longest `tracestate`: the standard asks to pass on at least this much.
@@ -67,6 +75,46 @@ impl TraceContext {
     pub fn state(&self) -> Option<&str> {
         self.0.get(PARENT_LEN..).filter(|state| !state.is_empty())
     }
+
+    fn batch_entry(&self) -> String {
+        match self.state() {
+            Some(state) => format!(
+                "{};{}",
+                self.parent(),
+                utf8_percent_encode(state, ENCODED_IN_BATCH)
+            ),
+            None => self.parent().to_owned(),
+        }
+    }
+}
+
+/// The value of [`BATCH_HEADER`] for lines with these contexts. `None` if no line has one.
+#[must_use]
+pub fn batch_header(contexts: &[Option<&TraceContext>]) -> Option<String> {
+    contexts.iter().any(Option::is_some).then(|| {
+        let entries = contexts.iter().map(|it| it.map(TraceContext::batch_entry));
+        Vec::from_iter(entries.map(Option::unwrap_or_default)).join(",")
+    })
+}
+
+/// How many of the first lines have room for their contexts in one [`BATCH_HEADER`].
+pub fn fitting_in_batch<'a>(contexts: impl IntoIterator<Item = Option<&'a TraceContext>>) -> usize {
+    let mut bytes = 0;
+    let fitting = contexts.into_iter().take_while(|context| {
+        bytes += context.map_or(0, |it| it.batch_entry().len()) + 1;
+        bytes <= MAX_BATCH_HEADER
+    });
+    fitting.count()
+}
+
+/// The context of each entry of a [`BATCH_HEADER`].
+#[must_use]
+pub fn read_batch_header(header: &str) -> Vec<Option<TraceContext>> {
+    let read = |entry: &str| {
+        let (parent, state) = entry.split_once(';').unwrap_or((entry, ""));
+        TraceContext::of_headers(parent, Some(&percent_decode_str(state).decode_utf8_lossy()))
+    };
+    header.split(',').map(read).collect()
 }
 
 /// The whole entries of a `tracestate` that fit into [`MAX_STATE`] and are printable ASCII.
