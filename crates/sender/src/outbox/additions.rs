@@ -92,6 +92,14 @@ const SAVE_TABLES: [&str; 2] = ["storybus_saves", "sender_stories"];
 pub(super) const IS_OF_ANOTHER_OUTBOX: &str = "EXISTS (SELECT 1 FROM pg_class AS part JOIN pg_class AS log USING (relnamespace)
     WHERE part.oid = to_regclass(name) AND log.relname = 'sender_log' AND log.oid <> to_regclass('sender_log'))";
 
+/// The statements for a trigger would lock `sender_log` first against writers, and then against readers too. That
+/// deadlocks with a transaction that has read the table and then inserts. A role that is about to be refused locks nothing.
+const LOCK_FIRST: &str =
+    "IF pg_has_role((SELECT relowner FROM pg_class WHERE oid = 'sender_log'::regclass), 'USAGE') THEN
+    LOCK TABLE sender_log IN ACCESS EXCLUSIVE MODE;
+END IF;
+";
+
 /// The names as an array of PostgreSQL.
 fn array<'a>(names: impl IntoIterator<Item = &'a &'a str>) -> String {
     let quoted: Vec<_> = names.into_iter().map(|name| format!("'{name}'")).collect();
@@ -112,6 +120,7 @@ impl Addition {
             ..
         } = self;
         let tables = array(self.tables);
+        let lock = if self.triggers.is_empty() { "" } else { LOCK_FIRST };
         let grant_insert = self.programs_table.map(grant_insert).unwrap_or_default();
         format!(
             "DO $addition$
@@ -124,7 +133,7 @@ BEGIN
 -- Another outbox on the search_path has tables of the same names, so this one's schema comes first.
 -- The rest of the path stays, because the database's event triggers may need it.
 PERFORM set_config('search_path', outbox_schema::text || ', ' || callers_path, true);
-new_tables := (SELECT string_agg(name, ', ') FROM unnest({tables}) AS name
+{lock}new_tables := (SELECT string_agg(name, ', ') FROM unnest({tables}) AS name
     WHERE NOT EXISTS (SELECT 1 FROM pg_class WHERE relnamespace = outbox_schema AND relname = name));
 IF new_tables IS NOT NULL THEN
 
