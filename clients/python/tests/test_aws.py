@@ -13,10 +13,12 @@ import boto3
 import httpx
 import pytest
 from botocore.exceptions import ClientError
+from opentelemetry.sdk.trace import TracerProvider
 from storybus_client import (
     AsyncInbox,
     AsyncProducer,
     ConfigError,
+    Consumer,
     Inbox,
     InvalidMessage,
     LoginError,
@@ -357,6 +359,22 @@ def test_the_order_is_that_of_the_commits_whatever_clock_and_stream_say(client, 
     record = {"eventName": "INSERT", "dynamodb": {"Keys": overtaken[0]["Put"]["Item"]}}
     assert [relay(it, None)["published"] for it in ({"Records": [record]}, {})] == [3, 1]
     assert [it.content for it in sent] == [A[0].body, A[1].body, spaced.body, B[0].body]
+
+
+def test_the_relay_publishes_with_the_context_of_the_commit(client, table, bus):
+    outbox, sent = DynamoOutbox(table, client=client), []
+    with TracerProvider().get_tracer("test").start_as_current_span("save") as span:
+        outbox.commit(A[0])
+    outbox.commit(A[1])
+    outbox_handler(outbox, role(accept(sent)))({}, None)
+    span_id = f"{span.get_span_context().span_id:016x}"
+    assert [span_id in it.headers.get("traceparent", "") for it in sent] == [True, False]
+
+    trace = {"traceparent": sent[0].headers["traceparent"], "tracestate": "a=\n"}
+    Producer(**bus.producer.login).publish(A[0], trace=trace)
+    with Consumer(**bus.consumer.login) as consumer:
+        consumer.run(lambda it: (sent.append(it), consumer.stop()))
+    assert (sent[2].traceparent, sent[2].tracestate) == (trace["traceparent"], None)
 
 
 def test_a_sweep_reads_every_page(client, table):

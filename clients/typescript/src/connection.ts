@@ -48,12 +48,20 @@ export class Connection extends Endpoint {
    * One attempt, which throws Temporary or RefusedError unless the answer is 2xx.
    * `{workspace}` and `{client}` in the path come from the token.
    */
-  async request(path: string, call: Call): Promise<Answer> {
+  async request(
+    path: string,
+    call: Call,
+    moreHeaders: Record<string, string> = {},
+  ): Promise<Answer> {
     const isBatch = path.endsWith(":batch");
     const type = isBatch ? "application/x-ndjson" : "application/json";
     for (let isRenewed = false; ; isRenewed = true) {
       const token = await this.token(call.signal);
-      const headers = { authorization: `Bearer ${token.text}`, "content-type": type };
+      const headers = {
+        ...moreHeaders,
+        authorization: `Bearer ${token.text}`,
+        "content-type": type,
+      };
       const place = path
         .replace("{workspace}", token.workspace)
         .replace("{client}", token.clientId);

@@ -29,7 +29,8 @@ import {
 import { asMessage, type Message, type MessageLike, Received } from "./message.js";
 import * as mysql from "./mysql.js";
 import type { Logger } from "./settings.js";
-import { columnsAndValues, type TraceColumns, traceColumns, type TraceOption } from "./trace.js";
+import { columnsAndValues, type TraceColumns, traceColumns } from "./trace-columns.js";
+import type { TraceOption } from "./trace-context.js";
 import { finish } from "./unfinished.js";
 
 type InboxKey = [inbox: string, messageId: string];
@@ -73,11 +74,21 @@ export function enqueue<D extends Database>(
   return run(database, function* (driver) {
     const message = asMessage(content);
     yield* requireTransaction(driver);
-    return yield* writeToOutbox(driver, message, target, yield* traceColumns(database, driver, trace));
+    return yield* writeToOutbox(
+      driver,
+      message,
+      target,
+      yield* traceColumns(database, driver, trace),
+    );
   });
 }
 
-export function* writeToOutbox(driver: Driver, message: Message, target: string, trace: TraceColumns): Work<boolean> {
+export function* writeToOutbox(
+  driver: Driver,
+  message: Message,
+  target: string,
+  trace: TraceColumns,
+): Work<boolean> {
   const key = uuidKey("message_id", message.messageId);
   const orderGroup = uuidKey("correlation_id", message.correlationId);
   const payload = Buffer.from(message.body);

@@ -35,5 +35,5 @@ export type * as som from "./som.js";
 export { StoryOutbox, type StoryOutboxOptions } from "./story-outbox.js";
 export { type SaveOptions, snapshotFromState } from "./story-state.js";
 export type { SaveStatus, StoryProblem } from "./story-status.js";
-export type { TraceContext } from "./trace.js";
+export type { TraceContext } from "./trace-context.js";
 export { verifyWebhook, type WebhookHeaders } from "./webhook.js";

@@ -13,7 +13,7 @@ import {
 } from "./drivers.js";
 import { ConfigError, TransactionError } from "./errors.js";
 import type { SnapshotVersion } from "./keys.js";
-import { columnsAndValues, type TraceColumns } from "./trace.js";
+import { columnsAndValues, type TraceColumns } from "./trace-columns.js";
 
 const DUPLICATE_KEY = 1062;
 const LONGEST_NAME = 255;
@@ -115,7 +115,8 @@ export function* enqueue(
   const values = [target, key, payload, orderGroup, ...Object.values(trace)];
   // It looks first, because a failed insert locks a gap, which blocks other inserts.
   const isKnown = yield [find, target, key];
-  if (!isKnown && (yield* insertNew(`INSERT INTO storybus_outgoing ${row}`, ...values))) return true;
+  if (!isKnown && (yield* insertNew(`INSERT INTO storybus_outgoing ${row}`, ...values)))
+    return true;
   // Only a locking read sees what was committed after this transaction began.
   const same = `${find} AND payload = ?${isKnown ? "" : " LOCK IN SHARE MODE"}`;
   return (yield [same, target, key, payload]) ? false : undefined;

@@ -7,6 +7,7 @@ import { type Published, violationsIn } from "./results.js";
 import { failure, foreignAnswer, Temporary } from "./retry.js";
 import type { CallOptions, ClientOptions, PublishOptions } from "./settings.js";
 import type { Members } from "./text.js";
+import { sendable, type TraceOption } from "./trace-context.js";
 import type { Signal } from "./waiting.js";
 
 const BATCH_LINES = 100;
@@ -38,10 +39,10 @@ export class Producer {
   /** Sends the same bytes until the bus has decided. Throws RefusedError or UnavailableError. */
   async publish(
     content: MessageLike,
-    { signal, context }: PublishOptions = {},
+    { signal, context, trace }: PublishOptions & TraceOption = {},
   ): Promise<Published> {
     const message = asMessage(content);
-    const send = () => this.#send("jwt/messages", message, signal);
+    const send = () => this.#send("jwt/messages", message, signal, sendable(trace));
     return withinFunction(context, () => this.#order.publish(message, signal, send));
   }
 
@@ -86,9 +87,14 @@ export class Producer {
     return this.#connection.snapshot(storyId, signal);
   }
 
-  #send(path: string, message: Message, signal: Signal): Promise<Published> {
+  #send(
+    path: string,
+    message: Message,
+    signal: Signal,
+    more: Record<string, string> = {},
+  ): Promise<Published> {
     return this.#connection.retries(signal).run(async () => {
-      const answer = await this.#connection.request(path, { body: message.body, signal });
+      const answer = await this.#connection.request(path, { body: message.body, signal }, more);
       const result = readPublished(answer.members, message);
       if (result instanceof Temporary) throw result;
       return result;

@@ -10,6 +10,7 @@ import { readPublished } from "./producer.js";
 import type { Published } from "./results.js";
 import { Temporary } from "./retry.js";
 import { baseUrl, type ClientOptions, check, type PublishOptions, variable } from "./settings.js";
+import { sendable, type TraceContext, type TraceOption } from "./trace-context.js";
 import { type Signal, unlessAborted } from "./waiting.js";
 
 const RENEW_BEFORE_MS = 300_000;
@@ -62,16 +63,22 @@ export class RoleProducer {
   /** As `Producer.publish`. With `context` it gives up before the function's time ends. */
   async publish(
     content: MessageLike,
-    { signal, context }: PublishOptions = {},
+    { signal, context, trace }: PublishOptions & TraceOption = {},
   ): Promise<Published> {
     const message = asMessage(content);
-    const send = () => this.#endpoint.retries(signal).run(() => this.#attempt(message, signal));
+    const send = () =>
+      this.#endpoint.retries(signal).run(() => this.#attempt(message, signal, trace));
     return withinFunction(context, () => this.#order.publish(message, signal, send));
   }
 
-  async #attempt(message: Message, signal: Signal): Promise<Published> {
+  async #attempt(
+    message: Message,
+    signal: Signal,
+    trace: TraceContext | undefined,
+  ): Promise<Published> {
     const [{ body }, endpoint] = [message, this.#endpoint];
-    const headers = await unlessAborted(this.#sign(body), signal);
+    // The context is not signed, because a tracer may replace it.
+    const headers = { ...(await unlessAborted(this.#sign(body), signal)), ...sendable(trace) };
     const answer = await endpoint.exchange(this.#path, headers, { body, signal });
     if (answer.status < 300) {
       const result = readPublished(answer.members, message);

@@ -49,9 +49,10 @@ import {
   type SaveStatus,
   type StoryProblem,
 } from "./story-status.js";
-import { type TraceOption, traceColumns } from "./trace.js";
 import { inTurn } from "./story-turns.js";
 import { hasLoneSurrogate } from "./text.js";
+import { traceColumns } from "./trace-columns.js";
+import type { TraceOption } from "./trace-context.js";
 
 const COLUMNS =
   "target TEXT NOT NULL, story_id TEXT NOT NULL, sequence_number BIGINT NOT NULL," +
@@ -157,7 +158,12 @@ export class StoryOutbox {
       if (base?.outcome === "delivered") yield* rows.delete(0, numberOf(base.snapshot) - 1);
       if (isSkipped) return;
       yield* rows.insert(message);
-      yield* writeToOutbox(driver, message, target, yield* traceColumns(database, driver, options.trace));
+      yield* writeToOutbox(
+        driver,
+        message,
+        target,
+        yield* traceColumns(database, driver, options.trace),
+      );
       if (base?.isAdopted) warnOfRemovals(logger, base.snapshot, state);
       return message;
     });

@@ -275,6 +275,21 @@ test("the order is that of the commits, whatever clock and stream say", async (t
   assert.deepEqual(bodies(sent), [a[0].body, a[1].body, spaced, b[0].body]);
 });
 
+test("the relay publishes with the context of the commit", async (t) => {
+  const traceparent = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01";
+  const [{ outbox }, sent] = [await createTable(t), []];
+  const { options } = scripted((request) => accept(sent)(request.url, request));
+  for (const producer of [role(accept(sent)), new Producer(options)]) {
+    await outbox.commit(a[0], [], { trace: { traceparent, tracestate: "a=\n" } });
+    await outbox.commit(a[1]);
+    await outboxHandler(outbox, { producer })({});
+    const contexts = sent
+      .splice(0)
+      .flatMap(({ headers }) => [headers.traceparent, headers.tracestate]);
+    assert.deepEqual(contexts, [traceparent, undefined, undefined, undefined]);
+  }
+});
+
 test("a sweep reads every page", async (t) => {
   const { outbox } = await createTable(t);
   for (const name of "abcd") await outbox.commit(story(name));

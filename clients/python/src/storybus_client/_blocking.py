@@ -28,6 +28,7 @@ from ._run_options import RunOptions, RunSettings
 from ._runtime import BLOCKING, complete, resolve
 from ._settings import Options
 from ._signals import stop_on_signals
+from ._trace_context import TraceContext
 
 # A signal that comes just before a thread blocks does not wake it, so the main thread polls.
 _SIGNAL_SECONDS = 0.2
@@ -43,12 +44,18 @@ class Producer:
     def __init__(self, **options: Unpack[Options]) -> None:
         self._producer = _BlockingProducer(**options)
 
-    def publish(self, message: MessageLike, *, context: LambdaContext | None = None) -> Published:
+    def publish(
+        self,
+        message: MessageLike,
+        *,
+        context: LambdaContext | None = None,
+        trace: TraceContext | None = None,
+    ) -> Published:
         """Sends the same bytes until the bus has decided. Raises Refused or Unavailable.
 
         With the `context` of a Lambda function, it gives up before the function's time ends.
         """
-        return complete(self._producer.publish(message, context=context))
+        return complete(self._producer.publish(message, context=context, trace=trace))
 
     def publish_all(
         self, messages: Iterable[MessageLike], *, context: LambdaContext | None = None

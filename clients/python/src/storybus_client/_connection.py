@@ -15,6 +15,7 @@ from ._errors import ConfigError, LoginError, Refused
 from ._message import Message, Received
 from ._retry import Temporary, foreign_answer, json_object
 from ._runtime import Future, Runtime
+from ._trace_context import TraceContext, sendable
 
 
 @dataclass
@@ -42,7 +43,13 @@ class Connection(Endpoint):
         return self._login.client_id
 
     async def request(
-        self, method: str, path: str, body: bytes | None = None, *, wait: float = 0
+        self,
+        method: str,
+        path: str,
+        body: bytes | None = None,
+        *,
+        wait: float = 0,
+        trace: TraceContext | None = None,
     ) -> httpx.Response:
         """One attempt, which raises Temporary or Refused unless the answer is 2xx.
 
@@ -54,7 +61,7 @@ class Connection(Endpoint):
             token = await self.token()
             headers = {"authorization": f"Bearer {token.text}", "content-type": content_type}
             place = path.format(workspace=token.workspace, client=token.client_id)
-            answer = await self._exchange(method, place, headers, body, wait)
+            answer = await self._exchange(method, place, headers | sendable(trace), body, wait)
             if answer.status_code != 401:
                 break
             if self._token is token:

@@ -22,7 +22,7 @@ from ._keys import (
 )
 from ._message import Message, MessageLike, as_message
 from ._runtime import ASYNCIO, BLOCKING, complete
-from ._trace import trace_columns
+from ._trace_columns import trace_columns
 from ._transactions import create_tables, exclusive, joined_or_committed
 from ._unfinished import finish
 

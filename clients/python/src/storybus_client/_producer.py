@@ -15,6 +15,7 @@ from ._results import Published, violations_in
 from ._retry import Temporary, failure, foreign_answer, json_object
 from ._runtime import ASYNCIO
 from ._settings import Options
+from ._trace_context import TraceContext
 
 _BATCH_LINES = 100
 _BATCH_BYTES = 1_000_000
@@ -34,7 +35,11 @@ class AsyncProducer:
         self._order = StoryOrder(self._runtime)
 
     async def publish(
-        self, message: MessageLike, *, context: LambdaContext | None = None
+        self,
+        message: MessageLike,
+        *,
+        context: LambdaContext | None = None,
+        trace: TraceContext | None = None,
     ) -> Published:
         """Sends the same bytes until the bus has decided. Raises Refused or Unavailable.
 
@@ -42,7 +47,7 @@ class AsyncProducer:
         """
         with within_function(context):
             return await self._order.publish(
-                as_message(message), partial(self._send, "jwt/messages")
+                as_message(message), partial(self._send, "jwt/messages", trace=trace)
             )
 
     async def publish_all(
@@ -85,9 +90,11 @@ class AsyncProducer:
     async def __aexit__(self, *_: object) -> None:
         await self.aclose()
 
-    async def _send(self, path: str, message: Message) -> Published:
+    async def _send(
+        self, path: str, message: Message, trace: TraceContext | None = None
+    ) -> Published:
         async def attempt() -> Published:
-            answer = await self._connection.request("POST", path, message.body)
+            answer = await self._connection.request("POST", path, message.body, trace=trace)
             return read_published(json_object(answer.content), message)
 
         return await self._connection.retries().run(attempt)

@@ -15,6 +15,7 @@ from ._producer import read_published
 from ._results import Published
 from ._retry import Temporary, json_object
 from ._runtime import ASYNCIO, BLOCKING, Runtime, complete
+from ._trace_context import TraceContext, sendable
 
 
 class RoleOptions(_settings.RequestOptions, total=False):
@@ -50,19 +51,22 @@ class _SignedEndpoint(Endpoint):
         if not self._region:
             raise ConfigError("the region of the bus is unknown: give region")
 
-    async def publish(self, message: MessageLike, context: LambdaContext | None) -> Published:
+    async def publish(
+        self, message: MessageLike, context: LambdaContext | None, trace: TraceContext | None
+    ) -> Published:
         with within_function(context):
             return await self._order.publish(
-                as_message(message), lambda it: self.retries().run(lambda: self._attempt(it))
+                as_message(message), lambda it: self.retries().run(lambda: self._attempt(it, trace))
             )
 
-    async def _attempt(self, message: Message) -> Published:
+    async def _attempt(self, message: Message, trace: TraceContext | None) -> Published:
         if self.runtime.is_blocking:
             headers = self._sign(message.body)
         else:
             # botocore blocks while it renews credentials.
             headers = await asyncio.to_thread(self._sign, message.body)
-        answer = await self._exchange("POST", self._path, headers, message.body)
+        # It is not signed, because a tracer may replace it.
+        answer = await self._exchange("POST", self._path, headers | sendable(trace), message.body)
         if answer.is_success:
             published = read_published(json_object(answer.content), message)
             self._is_confirmed = True
@@ -102,9 +106,15 @@ class RoleProducer:
     def __init__(self, **options: Unpack[RoleOptions]) -> None:
         self._endpoint = _SignedEndpoint(BLOCKING, options)
 
-    def publish(self, message: MessageLike, *, context: LambdaContext | None = None) -> Published:
+    def publish(
+        self,
+        message: MessageLike,
+        *,
+        context: LambdaContext | None = None,
+        trace: TraceContext | None = None,
+    ) -> Published:
         """As `Producer.publish`. With `context` it gives up before the function's time ends."""
-        return complete(self._endpoint.publish(message, context))
+        return complete(self._endpoint.publish(message, context, trace))
 
     def close(self) -> None:
         complete(self._endpoint.close())
@@ -123,9 +133,13 @@ class AsyncRoleProducer:
         self._endpoint = _SignedEndpoint(ASYNCIO, options)
 
     async def publish(
-        self, message: MessageLike, *, context: LambdaContext | None = None
+        self,
+        message: MessageLike,
+        *,
+        context: LambdaContext | None = None,
+        trace: TraceContext | None = None,
     ) -> Published:
-        return await self._endpoint.publish(message, context)
+        return await self._endpoint.publish(message, context, trace)
 
     async def aclose(self) -> None:
         await self._endpoint.close()

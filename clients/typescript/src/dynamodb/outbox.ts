@@ -7,6 +7,7 @@ import type { DynamoDBClient, TransactWriteItem } from "@aws-sdk/client-dynamodb
 import { InvalidMessageError } from "../errors.js";
 import { uuidKey } from "../keys.js";
 import { asMessage, Message, type MessageLike } from "../message.js";
+import { sendable, type TraceOption } from "../trace-context.js";
 import { expiry, type Item, key, number, Table, type Writes } from "./table.js";
 
 export const PENDING = "pending#";
@@ -35,7 +36,18 @@ export class DynamoOutbox {
    *
    * A condition fails if another transaction adds to the same story first: then ask again.
    */
-  async items(...messages: MessageLike[]): Promise<TransactWriteItem[]> {
+  items(...messages: MessageLike[]): Promise<TransactWriteItem[]> {
+    return this.itemsWith({}, ...messages);
+  }
+
+  /** `items` with a trace context. */
+  async itemsWith(
+    { trace }: TraceOption,
+    ...messages: MessageLike[]
+  ): Promise<TransactWriteItem[]> {
+    const context = Object.fromEntries(
+      Object.entries(sendable(trace)).map(([name, S]) => [name, { S }]),
+    );
     const stories = new Map<string, Message[]>();
     for (const message of messages.map(asMessage)) {
       uuidKey("message_id", message.messageId);
@@ -45,12 +57,12 @@ export class DynamoOutbox {
       const story = `outbox#${uuidKey("correlation_id", message.correlationId)}`;
       stories.set(story, [...(stories.get(story) ?? []), message]);
     }
-    return (await Promise.all([...stories].map((it) => this.#append(...it)))).flat();
+    return (await Promise.all([...stories].map((it) => this.#append(...it, context)))).flat();
   }
 
   /** Stores the message and makes the writes, in one transaction. */
-  commit(message: MessageLike, writes: Writes = []): Promise<void> {
-    return this[TABLE].transact(writes, () => this.items(message));
+  commit(message: MessageLike, writes: Writes = [], options: TraceOption = {}): Promise<void> {
+    return this[TABLE].transact(writes, () => this.itemsWith(options, message));
   }
 
   /** The messages that the bus has refused. They stay until `discard`. */
@@ -65,7 +77,7 @@ export class DynamoOutbox {
     return this[TABLE].delete(refusedKey(messageId));
   }
 
-  async #append(story: string, messages: Message[]): Promise<TransactWriteItem[]> {
+  async #append(story: string, messages: Message[], context: Item): Promise<TransactWriteItem[]> {
     const [table, head] = [this[TABLE], key(story, "head")];
     const last = Number((await table.get(head))?.last_position?.N ?? 0);
     let position = last;
@@ -75,6 +87,7 @@ export class DynamoOutbox {
       position = Math.max(position + 1, Date.now() * 1000);
       return table.put({
         ...pendingKey(story, position),
+        ...context,
         body: { S: message.body },
         previous_position: number(previous),
         enqueued_at: number(Date.now() / 1000),

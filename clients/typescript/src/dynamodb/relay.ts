@@ -119,8 +119,9 @@ class Relay {
 
   async #publish(key: Item, item: Item): Promise<void> {
     const message = new Message(item.body?.S ?? "");
+    const trace = { traceparent: item.traceparent?.S, tracestate: item.tracestate?.S };
     try {
-      await this.options.producer.publish(message, { context: this.context });
+      await this.options.producer.publish(message, { context: this.context, trace });
     } catch (error) {
       if (!(error instanceof RefusedError)) throw error;
       if (

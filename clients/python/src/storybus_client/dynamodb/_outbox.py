@@ -13,6 +13,7 @@ from typing import Any
 from .._errors import InvalidMessage
 from .._keys import uuid_key
 from .._message import Message, MessageLike, as_message
+from .._trace_context import current_context
 from ._table import Item, Table, Write, expiry, key, number
 
 PENDING = "pending#"
@@ -64,12 +65,14 @@ class DynamoOutbox:
     def _append(self, story: str, messages: list[Message]) -> Iterator[Item]:
         head = self._table.get(key(story, "head"))
         last = position = int(head["last_position"]["N"]) if head else 0
+        trace = {name: {"S": it} for name, it in current_context().items()}
         for message in messages:
             # With the clock, positions still grow after the head has expired.
             previous, position = position, max(position + 1, time.time_ns() // 1000)
             yield self._table.put(
                 {
                     **pending_key(story, position),
+                    **trace,
                     "body": {"S": message.body.decode()},
                     "previous_position": number(previous),
                     "enqueued_at": number(time.time()),

@@ -19,6 +19,7 @@ from .._message import Message
 from .._retry import log
 from .._role import RoleProducer
 from .._sqs import LambdaHandler
+from .._trace_context import NAMES
 from ._outbox import PENDING, DynamoOutbox, pending_key, refused_key
 from ._table import CONDITION_FAILED, Item, Table, cancellation_codes, number
 
@@ -108,8 +109,9 @@ class _Relay:
 
     def _publish(self, key: Item, item: Item) -> None:
         message = Message(item["body"]["S"])
+        trace = {name: item[name].get("S") for name in NAMES if name in item}
         try:
-            self._producer.publish(message, context=self._context)
+            self._producer.publish(message, context=self._context, trace=trace)
         except Refused as error:
             if error.status in (404, 405) or _NOT_THE_MESSAGE.intersection(error.rules):
                 raise LoginError(f"check the producer's role, workspace and URL: {error}") from None

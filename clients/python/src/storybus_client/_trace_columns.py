@@ -1,12 +1,11 @@
 """The W3C trace context that goes into the outbox with a message. It never fails a transaction."""
 
-import importlib
-import sys
 import time
 from contextlib import suppress
 from weakref import WeakKeyDictionary
 
 from ._drivers import Database
+from ._trace_context import current_context
 
 _NAMES = "('traceparent', 'tracestate')"
 _IN_SQLITE = f"SELECT 1 FROM pragma_table_info('sender_log') WHERE name IN {_NAMES}"
@@ -31,17 +30,6 @@ _OTHER_IN_MYSQL = (
 _known: WeakKeyDictionary[object, tuple[bool, float]] = WeakKeyDictionary()
 #: A migration may add the columns.
 _RECHECK_SECONDS = 60
-
-
-def current_context() -> dict[str, str]:
-    """`traceparent` and `tracestate` of the current span, if the program uses OpenTelemetry."""
-    context: dict[str, str] = {}
-    if "opentelemetry.trace" in sys.modules:
-        with suppress(Exception):
-            # The global propagator may write another format, and baggage.
-            w3c = importlib.import_module("opentelemetry.trace.propagation.tracecontext")
-            w3c.TraceContextTextMapPropagator().inject(context)
-    return {name: it for name, it in context.items() if it.isascii() and it.isprintable()}
 
 
 async def trace_columns(database: Database) -> dict[str, str]:

@@ -1,17 +1,7 @@
 // The W3C trace context that goes into the outbox with a message. It never fails a transaction.
 
-import { type Database, type Driver, type Work } from "./drivers.js";
-
-/** What OpenTelemetry's `propagation.inject` writes. A received message has these members too. */
-export interface TraceContext {
-  readonly traceparent?: string | undefined;
-  readonly tracestate?: string | undefined;
-}
-
-export interface TraceOption {
-  /** Consumers get it with the message. An invalid one is ignored. */
-  trace?: TraceContext | undefined;
-}
+import type { Database, Driver, Work } from "./drivers.js";
+import { sendable, type TraceContext } from "./trace-context.js";
 
 /** The values of a context, by the names of their columns. */
 export type TraceColumns = Readonly<Record<string, string>>;
@@ -31,20 +21,10 @@ const IN_MYSQL =
 const OTHER_IN_MYSQL =
   "SELECT 1 FROM information_schema.tables WHERE table_schema <> DATABASE()" +
   " AND table_name = 'storybus_outgoing'";
-/** Printable ASCII, which every database can store. No valid value is nearly as long. */
-const STORABLE = /^[ -~]{1,4096}$/;
 /** A migration may add the columns. */
 const RECHECK_MS = 60_000;
 
 const known = new WeakMap<Database, { hasColumns: boolean; until: number }>();
-
-/** Those members of a context that can be stored. There is none without a `traceparent`. */
-function storable(trace: TraceContext | undefined): TraceColumns {
-  const { traceparent, tracestate } = trace ?? {};
-  const fits = (text: unknown): text is string => typeof text === "string" && STORABLE.test(text);
-  if (!fits(traceparent)) return {};
-  return fits(tracestate) ? { traceparent, tracestate } : { traceparent };
-}
 
 /** The result is empty if the outbox is of an earlier release. */
 export function* traceColumns(
@@ -52,7 +32,7 @@ export function* traceColumns(
   driver: Driver,
   trace: TraceContext | undefined,
 ): Work<TraceColumns> {
-  const columns = storable(trace);
+  const columns = sendable(trace);
   return columns.traceparent && (yield* hasColumns(database, driver)) ? columns : {};
 }
 
