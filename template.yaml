@@ -2115,7 +2115,7 @@ Resources:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmName: !Sub ${AWS::StackName}-gateway-throttles
-      AlarmDescription: API Gateway answered 429, because all clients of the usual address together passed the limit of a route. The dashboard names the stage, and the busiest addresses and clients. See docs/troubleshooting.md#the-gateway-throttles-requests.
+      AlarmDescription: API Gateway answered 429, because all clients of the usual address together passed the limit of a route. The dashboard names the stage, and the busiest addresses and clients. See docs/aws-operate.md#the-gateway-throttles-requests.
       Namespace: !Sub StoryBus/${AWS::StackName}
       MetricName: GatewayThrottles
       Statistic: Sum

@@ -8,7 +8,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The bus at {{ $labels.instance }} does not answer, or /metrics refuses Prometheus, which needs a login from another machine or container"
-          runbook: docs/troubleshooting.md#on-one-machine
+          runbook: docs/machine-faults.md#the-bus-fails-or-exits
 
       - alert: StorybusHeld
         expr: storybus_held == 1
@@ -72,7 +72,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.name }} in {{ $labels.workspace }} has {{ $value }} dead letters"
-          runbook: docs/troubleshooting.md#return-dead-letters
+          runbook: docs/redeliver.md#return-dead-letters
 
       - alert: StorybusDeadLettersExpired
         expr: |
@@ -81,7 +81,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $value }} dead letters of {{ $labels.name }} in {{ $labels.workspace }} have expired"
-          runbook: docs/troubleshooting.md#deliver-messages-again
+          runbook: docs/redeliver.md#deliver-messages-again
 
       - alert: StorybusProducerRefused
         expr: |
@@ -135,7 +135,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The bus at {{ $labels.instance }} fails to publish messages"
-          runbook: docs/troubleshooting.md#on-one-machine
+          runbook: docs/machine-faults.md#the-bus-fails-or-exits
 
       - alert: StorybusServerErrors
         expr: |
@@ -145,7 +145,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The bus at {{ $labels.instance }} keeps answering with 5xx"
-          runbook: docs/troubleshooting.md#on-one-machine
+          runbook: docs/machine-faults.md#the-bus-fails-or-exits
 
       - alert: StorybusDiskLow
         expr: |
@@ -155,28 +155,28 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The bus at {{ $labels.instance }} has less than 1 GiB of disk space, or runs out within a day"
-          runbook: docs/troubleshooting.md#on-one-machine
+          runbook: docs/machine-faults.md#the-bus-fails-or-exits
 
       - alert: StorybusDamagedData
         expr: increase(storybus_damaged_reads_total[1h]) > 0 or storybus_bad_pages_total > 0
         labels: {severity: critical}
         annotations:
           summary: "The bus at {{ $labels.instance }} has found damaged data on its disk"
-          runbook: docs/troubleshooting.md#damaged-data
+          runbook: docs/machine-faults.md#damaged-data
 
       - alert: StorybusStoreFailing
         expr: max_over_time(storybus_store_failures[5m]) > 0
         labels: {severity: critical}
         annotations:
           summary: "The store of the bus at {{ $labels.instance }} has a failing task or has lost a file"
-          runbook: docs/troubleshooting.md#on-one-machine
+          runbook: docs/machine-faults.md#the-bus-fails-or-exits
 
       - alert: StorybusMessagesExpired
         expr: increase(storybus_expired_messages_total[1h]) > 0
         labels: {severity: critical}
         annotations:
           summary: "Messages have expired in a queue of the bus at {{ $labels.instance }}; its log names the consumer"
-          runbook: docs/troubleshooting.md#deliver-messages-again
+          runbook: docs/redeliver.md#deliver-messages-again
 
       - alert: StorybusPanics
         expr: increase(storybus_panics_total[10m]) > 0

@@ -14,7 +14,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} acknowledgments of {{ $labels.target }} are overdue"
-          runbook: docs/edi.md#match-acknowledgments
+          runbook: docs/edi-operate.md#match-acknowledgments
 
       - alert: StorybusCertificateExpires
         expr: >-
@@ -23,7 +23,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "A certificate for {{ $labels.target }} has expired or expires within 30 days"
-          runbook: docs/edi.md#change-a-certificate
+          runbook: docs/edi-operate.md#change-a-certificate
 
       - alert: StorybusTlsNeedsRenewal
         expr: storybus_sender_tls_needs_renewal == 1 or storybus_receiver_tls_needs_renewal == 1
@@ -45,21 +45,21 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.target }} has rejected {{ $value }} delivered messages"
-          runbook: docs/edi.md#match-acknowledgments
+          runbook: docs/edi-operate.md#match-acknowledgments
 
       - alert: StorybusRejectionUnmatched
         expr: storybus_sender_unmatched_rejections > 0
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} rejections match no message, so an invoice that looks accepted may stay unpaid"
-          runbook: docs/edi.md#match-acknowledgments
+          runbook: docs/edi-operate.md#match-acknowledgments
 
       - alert: StorybusFileHeld
         expr: storybus_receiver_held_files > 0
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} files of the receiver {{ $labels.instance }} wait for a decision"
-          runbook: docs/edi.md#decide-on-a-held-file
+          runbook: docs/edi-receive.md#decide-on-a-held-file
 
       # As StorybusRelayDown in sender-alerts.yml.
       - alert: StorybusReceiverDown
@@ -70,7 +70,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The receiver {{ $labels.instance }} does not answer, so partners may not be able to deliver"
-          runbook: docs/edi.md#monitor
+          runbook: docs/edi-operate.md#monitor
 
       - alert: StorybusReceiverFails
         expr: increase(storybus_receiver_messages_total{outcome="failed"}[15m]) > 0
@@ -85,4 +85,4 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The receiver {{ $labels.instance }} has rejected messages of {{ $labels.target }}; its log says why"
-          runbook: docs/troubleshooting.md#the-receiver-rejects-a-partners-messages
+          runbook: docs/edi-receive.md#the-receiver-rejects-a-partners-messages

@@ -12,7 +12,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The relay {{ $labels.instance }} does not answer, so its outbox may not be sent"
-          runbook: docs/sender.md#monitor-a-relay
+          runbook: docs/sender-operate.md#monitor-a-relay
 
       - alert: StorybusRelayUnhealthy
         expr: storybus_sender_healthy == 0
@@ -20,14 +20,14 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The relay {{ $labels.instance }} cannot send; its /healthz says why"
-          runbook: docs/sender.md#monitor-a-relay
+          runbook: docs/sender-operate.md#monitor-a-relay
 
       - alert: StorybusOutboxLate
         expr: storybus_sender_oldest_pending_seconds > 3600
         labels: {severity: warning}
         annotations:
           summary: "A message has been pending for more than an hour"
-          runbook: docs/sender.md#what-happens-to-a-message
+          runbook: docs/sender-operate.md#a-relay-sends-nothing
 
       # One failure counts for 20 minutes, so it alone does not fire. A relay that probes a target, or
       # waits as Retry-After asks, may make no attempt for longer than that: the gauge covers this time.
@@ -41,14 +41,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Every attempt to send to {{ $labels.target }} fails"
-          runbook: docs/troubleshooting.md#every-attempt-for-a-target-fails
+          runbook: docs/sender-operate.md#every-attempt-for-a-target-fails
 
       - alert: StorybusOutboxParked
         expr: storybus_sender_outbox_messages{state="parked"} > 0
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} messages for {{ $labels.target }} wait for an operator"
-          runbook: docs/sender.md#settle-a-message-in-doubt
+          runbook: docs/sender-operate.md#settle-a-message-in-doubt
 
       # The counter appears with its first refusal, which increase() does not see.
       - alert: StorybusOutboxRefused
@@ -60,7 +60,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Messages for {{ $labels.target }} were refused or dropped, and will never be sent"
-          runbook: docs/troubleshooting.md#an-outbox-has-given-up-a-message
+          runbook: docs/sender-operate.md#an-outbox-has-given-up-a-message
 
       # The second line sees a file that has failed before the first scrape.
       - alert: StorybusSpoolFileFailed
@@ -70,7 +70,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "A file for {{ $labels.target }} is in failed/, and the outbox does not have its content"
-          runbook: docs/troubleshooting.md#a-file-of-a-spool-has-failed
+          runbook: docs/sender-operate.md#a-file-of-a-spool-has-failed
 
       - alert: StorybusTableRowFailed
         expr: >-
@@ -100,4 +100,4 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The relay {{ $labels.instance }} does not take {{ $value }} files of its partners' spool; its log names them"
-          runbook: docs/troubleshooting.md#a-file-is-in-no-partners-folder
+          runbook: docs/edi-folders.md#a-file-is-in-no-partners-folder

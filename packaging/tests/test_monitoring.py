@@ -27,7 +27,8 @@ def test_promtool():
 
 
 def test_the_scrape_jobs_of_the_relay_and_the_receiver_fit_their_rules(tmp_path):
-    for page, rules in [("sender.md", "sender-alerts.yml"), ("edi.md", "edi-alerts.yml")]:
+    for part in ["sender", "edi"]:
+        page, rules = f"{part}-operate.md", f"{part}-alerts.yml"
         [config] = blocks(page, "yaml")
         (tmp_path / "prometheus.yml").write_text(config)
         shutil.copy(RULES.with_name(rules), tmp_path)

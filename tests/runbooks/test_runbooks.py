@@ -26,7 +26,7 @@ HOUR = 3600
 DAY = 24 * HOUR
 STORY = "the mayor's trial, day 2"
 STATUS = ["storybus status"]
-EMPTY_A_QUEUE = section("docs/troubleshooting.md", "empty-a-queue")
+EMPTY_A_QUEUE = section("docs/redeliver.md", "empty-a-queue")
 
 
 class Runbooks(unittest.TestCase):
@@ -359,7 +359,7 @@ class Runbooks(unittest.TestCase):
     def test_an_outbox_is_restored(self):
         """A script sends invoices to a partner that does not recognise a repetition."""
         room = self.room
-        runbook = section("docs/sender.md", "recover-from-a-failover-or-a-restore")
+        runbook = section("docs/sender-recover.md", "recover-from-a-failover-or-a-restore")
         partner = f'[partners.acme]\nurl = "{room.start_endpoint(204)}"\ndedupes = false\n'
         (room.folder / "partners.toml").write_text(partner)
         room.program.env["STORYBUS_OUTBOX"] = "outbox.db"

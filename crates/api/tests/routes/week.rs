@@ -1,6 +1,6 @@
 //! Seeded weeks on the fake clock. Each draws its clients' settings, its deployment and its faults.
 //!
-//! A fault gets its hint within the time that docs/troubleshooting.md promises, and ordinary work gets none.
+//! A fault gets its hint within the time that docs/hints.md promises, and ordinary work gets none.
 
 use std::cell::Cell;
 use std::time::Duration;

@@ -226,7 +226,8 @@ def test_repetitions_held_files_and_their_origin(hub, peer):
         "m1@acme.example",
         "order.edi",
     )
-    [proof] = [it for it in blocks("sh", (DOCS / "edi.md").read_text()) if ".request.mime" in it]
+    guide = (DOCS / "edi-receive.md").read_text()
+    [proof] = [it for it in blocks("sh", guide) if ".request.mime" in it]
     command = ["bash", "-ec", proof.replace("FILE", file.name)]
     assert invoice(1) in subprocess.check_output(command, cwd=hub.folder)
 

@@ -15,9 +15,9 @@ ONE = invoice(1)
 
 
 def test_the_guide_prints_what_it_shows(hub):
-    guide = (DOCS / "edi.md").read_text()
-    partner = guide[: guide.index("### 2. ")]
-    folder = follow(partner + guide.split("## Send files from a folder")[1].split("\n##")[0], hub)
+    partner = (DOCS / "edi.md").read_text().split("### 2. ")[0]
+    guide = (DOCS / "edi-folders.md").read_text()
+    folder = follow(partner + guide.split("## Send a first file")[1].split("\n##")[0], hub)
     assert len(list(folder.glob("inbox/*.edi"))) == 1
 
 
