@@ -51,8 +51,6 @@ pub(crate) struct Status {
     pub(crate) lost_file: OnceLock<LostFile>,
     /// A large batch could not go straight into blocks, because too many rows lie before it.
     pub(crate) wants_compaction: AtomicBool,
-    /// The sweeper has removed the last row of a deleted workspace, and the logs still have its messages.
-    pub(crate) wants_wipe: AtomicBool,
     pub(crate) unapplied_snapshots: UnappliedSnapshots,
     /// The queues that keep the database above its size limit.
     archive_holders: Mutex<BTreeSet<i64>>,

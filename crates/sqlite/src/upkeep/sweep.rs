@@ -19,6 +19,7 @@ use crate::ports::{activity, dead_letters, jobs};
 use crate::rows::{self, Rows as _};
 use crate::upkeep::clock_gap::CLOSE_GAP;
 use crate::write::applier::database::Sweep;
+use crate::write::log_wipe;
 use crate::write::tx::Tx;
 
 /// Rows of one kind in one step.
@@ -253,6 +254,6 @@ fn deleted_workspace(tx: &Tx<'_>) -> Result<bool, Failure> {
         "UPDATE workspace_number SET deleted_at = NULL WHERE number = ?1",
         [number],
     )?;
-    tx.status().wants_wipe.store(true, Ordering::Relaxed);
+    log_wipe::request(tx)?;
     Ok(true)
 }

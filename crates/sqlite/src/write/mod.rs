@@ -4,5 +4,6 @@ pub(crate) mod applier;
 pub(crate) mod apply;
 pub(crate) mod batch;
 pub(crate) mod log;
+pub(crate) mod log_wipe;
 pub(crate) mod tx;
 pub(crate) mod writer;

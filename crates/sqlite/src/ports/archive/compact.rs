@@ -21,6 +21,7 @@ use crate::error::{Failure, closed};
 use crate::inner::Inner;
 use crate::reader::View;
 use crate::rows::{self, Rows};
+use crate::write::log_wipe;
 
 /// Blocks of one transaction.
 const BLOCKS: usize = 4;
@@ -133,9 +134,11 @@ fn work(
         limits,
     };
     // The sweeper runs in the applier, which cannot wait for the writer.
-    let wants_wipe = &inner.status.wants_wipe;
-    if wants_wipe.swap(false, Ordering::Relaxed) {
-        wipe_logs(&inner).inspect_err(|_| wants_wipe.store(true, Ordering::Relaxed))?;
+    if let Some(requests) = log_wipe::open_requests(&archiving.view)? {
+        wipe_logs(&inner)?;
+        inner
+            .writer
+            .call_blocking(move |tx| log_wipe::finish(tx, requests))?;
     }
     archiving.compact(tail)?;
     archiving.index()?;

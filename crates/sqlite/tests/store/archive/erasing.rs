@@ -1,16 +1,19 @@
 //! After an erasure no file has the story's bytes, plain or compressed.
 
 use std::path::Path;
+use std::sync::atomic::Ordering;
 
 use storybus_core::domain::record::{StoryKey, story_digest};
 use storybus_core::ports::Eraser as _;
 use storybus_core::ports::eraser::ErasureScope;
 use storybus_protocol::id::WorkspaceId;
 use storybus_sqlite::check;
+use storybus_testkit::FakeClock;
 use storybus_testkit::executor::run;
 use storybus_testkit::suite::sample::{self, Letter};
 
-use crate::archive::place::{Place, everything};
+use crate::archive::place::{Place, everything, open};
+use crate::engine::failing;
 
 const SECRET: &str = "the name of the witness";
 const ZSTD_MAGIC: [u8; 4] = [0x28, 0xb5, 0x2f, 0xfd];
@@ -138,21 +141,43 @@ fn no_file_has_the_bytes_of_an_erased_story() {
     });
 }
 
+async fn fill_and_delete_a_workspace(place: &Place) {
+    let world = place.world();
+    let queue = world.queue().await;
+    for n in 0..30 {
+        world.send(&queue.workspace, &letter(n)).await;
+    }
+    assert!(traces(place.directory.path()).0 > 0);
+    let audit = sample::audit("tenant.delete", &[], world.now());
+    world.connections().delete(&queue.consumer, &audit).await.unwrap();
+    world.workspaces().delete(&queue.workspace, &audit).await.unwrap();
+    place.store.sweep().await.unwrap();
+}
+
 #[test]
 fn no_file_has_the_bytes_of_a_deleted_workspace() {
     run(async {
         let place = Place::new();
-        let world = place.world();
-        let queue = world.queue().await;
-        for n in 0..30 {
-            world.send(&queue.workspace, &letter(n)).await;
-        }
-        assert!(traces(place.directory.path()).0 > 0);
-        let audit = sample::audit("tenant.delete", &[], world.now());
-        world.connections().delete(&queue.consumer, &audit).await.unwrap();
-        world.workspaces().delete(&queue.workspace, &audit).await.unwrap();
-        place.store.sweep().await.unwrap();
+        fill_and_delete_a_workspace(&place).await;
         // It returns when the compactor has done all its work.
+        place.store.compact().await.unwrap();
+        assert_eq!(traces(place.directory.path()), (0, 0));
+        place.store.close().await;
+    });
+}
+
+#[test]
+fn a_crash_after_the_sweep_of_a_deleted_workspace_does_not_skip_the_wipe() {
+    run(async {
+        let (failing_options, syncs_fail) = failing(&FakeClock::new());
+        let mut place = Place::with(|options| options.sync = failing_options.sync);
+        fill_and_delete_a_workspace(&place).await;
+        // A store that has failed leaves its files as a crash does.
+        syncs_fail.store(true, Ordering::Release);
+        place.store.try_write().await.unwrap_err();
+        place.store.close().await;
+
+        place.store = open(place.directory.path(), &place.clock, |_| {});
         place.store.compact().await.unwrap();
         assert_eq!(traces(place.directory.path()), (0, 0));
         place.store.close().await;
