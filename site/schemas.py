@@ -61,6 +61,16 @@ def flattened(variants: list[Json]) -> Json:
     tags = [{**one["properties"][tag], "description": one["description"]} for one in variants]
     members = {name: member for one in variants for name, member in one["properties"].items()}
     del members[tag]
+    for name, member in members.items():
+        texts = {
+            one["properties"][tag]["const"]: one["properties"][name].get("description", "")
+            for one in variants
+            if name in one["properties"]
+        }
+        # A member may have another meaning in each variant.
+        if len(set(texts.values())) > 1:
+            text = " ".join(f"`{code}`: {summary(text)}" for code, text in texts.items())
+            members[name] = {**member, "description": text}
     return {"type": "object", "required": [tag], "properties": {tag: {"oneOf": tags}, **members}}
 
 

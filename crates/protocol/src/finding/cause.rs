@@ -21,7 +21,7 @@ pub enum FindingCause {
         /// Who has paused it. Not for the consumer itself.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         by: Option<String>,
-        /// When it began, or when the consumer last did what it no longer does.
+        /// When the pause began.
         #[serde(default, with = "rfc3339::option", skip_serializing_if = "Option::is_none")]
         #[cfg_attr(feature = "schema", schemars(with = "Option<Millis>"))]
         since: Option<Millis>,
@@ -30,7 +30,7 @@ pub enum FindingCause {
     NoSecret,
     /// Messages wait, and the consumer does not receive them.
     NotReading {
-        /// When it began, or when the consumer last did what it no longer does.
+        /// When the consumer last received or returned a message.
         #[serde(default, with = "rfc3339::option", skip_serializing_if = "Option::is_none")]
         #[cfg_attr(feature = "schema", schemars(with = "Option<Millis>"))]
         since: Option<Millis>,
@@ -73,7 +73,7 @@ pub enum FindingCause {
     PushesSwitchedOff,
     /// Messages wait for the endpoint's `Retry-After`.
     EndpointAskedToWait {
-        /// When the wait or the certificate ends.
+        /// When the wait ends.
         #[serde(default, with = "rfc3339::option", skip_serializing_if = "Option::is_none")]
         #[cfg_attr(feature = "schema", schemars(with = "Option<Millis>"))]
         until: Option<Millis>,
@@ -95,9 +95,9 @@ pub enum FindingCause {
     },
     /// The consumer may still show stories that were killed or spiked.
     TakedownMissing {
-        /// How many.
+        /// How many stories the consumer may still show.
         count: u64,
-        /// The newest five.
+        /// The newest five of those stories.
         stories: Vec<MissingTakedown>,
     },
     /// The consumer has dead letters.
@@ -113,7 +113,7 @@ pub enum FindingCause {
     },
     /// The producer has published nothing for twice its longest pause.
     Silent {
-        /// That pause.
+        /// The producer's longest pause.
         longest_pause_seconds: u64,
     },
     /// The story is still live after a refused kill, or another refused ending.
@@ -130,14 +130,14 @@ pub enum FindingCause {
     RestoreOpen,
     /// The bus's TLS certificate has expired, or will soon.
     CertificateExpiring {
-        /// When the wait or the certificate ends.
+        /// When the certificate expires.
         #[serde(with = "rfc3339")]
         #[cfg_attr(feature = "schema", schemars(with = "Millis"))]
         until: Millis,
     },
     /// The next backup is overdue.
     BackupOverdue {
-        /// The time of the last one.
+        /// When the last backup was taken.
         #[serde(with = "rfc3339")]
         #[cfg_attr(feature = "schema", schemars(with = "Millis"))]
         last_backup_at: Millis,
