@@ -6,9 +6,11 @@ use storybus_core::domain::connection::Consumer;
 use storybus_core::domain::time::Millis;
 use storybus_core::domain::trace::QueuedMessage;
 use storybus_core::ops::admin::QueueStatus;
-use storybus_core::ops::push::EndpointState;
+use storybus_core::ops::push::{EndpointState, PushMapping};
 use storybus_protocol::health::Depth;
 use storybus_protocol::push::{PushState, PushStatus};
+
+use super::evidence::RUNNING_WITHIN;
 
 /// A message may wait for two visibility timeouts, within these limits. An endpoint gets the shorter time.
 const SHORTEST_PATIENCE: Duration = Duration::from_mins(1);
@@ -72,8 +74,19 @@ impl QueueBacklog<'_> {
         }
     }
 
-    /// SQS does not say how old its oldest message is. Its metric is late, may be missing, and may leave out a
-    /// message that keeps failing.
+    /// How long the last pushed message had waited, if it was pushed a moment ago and a backlog is left.
+    fn recent_push_wait(&self, now: Millis) -> Option<Duration> {
+        let wait = self.push?.0.last_wait?;
+        let instances = PushMapping::for_concurrency(self.consumer.push.as_ref()?.concurrency).instances;
+        let has_backlog = self.queue.visible + self.queue.in_flight > instances.into();
+        (has_backlog && wait.sent_at.until(now) < RUNNING_WITHIN)
+            .then(|| wait.enqueued_at.until(wait.sent_at))
+    }
+
+    /// SQS does not say how old its oldest message is. Its metric is late, may be missing, and leaves out messages
+    /// that were received again and again. Those are a message that keeps failing, and the backlog of a slow endpoint,
+    /// because a function returns the messages for which it has no time.
+    /// <https://docs.aws.amazon.com/AWSSimpleQueueService/latest/SQSDeveloperGuide/sqs-available-cloudwatch-metrics.html>
     fn is_late_on_sqs(&self, now: Millis) -> bool {
         let QueueStatus {
             visible,
@@ -97,10 +110,11 @@ impl QueueBacklog<'_> {
         let unfallen = not_fallen_since(self.samples, in_flight + 1, visible + in_flight);
         let is_stuck = has_lasted(unfallen, PATIENCE_BY_SAMPLES, now)
             && (measured_age.is_none() || !self.has_succeeded_lately);
+        let age = measured_age.max(self.recent_push_wait(now));
         has_failing_message
             || self.is_silent
             || is_stuck
-            || measured_age.is_some_and(|age| age >= allowed(PATIENCE_BY_METRIC))
+            || age.is_some_and(|age| age >= allowed(PATIENCE_BY_METRIC))
     }
 }
 

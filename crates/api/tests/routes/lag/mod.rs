@@ -273,12 +273,9 @@ fn judge(scenario: &Scenario, looks: &[Look], missing: &BTreeSet<u64>) -> Vec<St
                 says(look, "Catching up:") && says(look, "shrinks by about")
             })
         }
-        // On AWS a busy function returns messages, and the simulated metric has no age after three receives.
-        Overloaded if !(scenario.is_pushed && scenario.is_on_aws) => {
-            once("it is behind, and more concurrency helps", &|look| {
-                says(look, "Behind:") && says(look, "arrived and") && says(look, "concurrency")
-            })
-        }
+        Overloaded => once("it is behind, and more concurrency helps", &|look| {
+            says(look, "Behind:") && says(look, "arrived and") && says(look, "concurrency")
+        }),
         PoisonBeforeQuiet => once("the poison message is named", &|look| look.named == Some(MARKED)),
         Rejecting if !scenario.is_pushed => once("it rejects", &|look| says(look, "nothing succeeds")),
         Maintenance if scenario.is_pushed => {

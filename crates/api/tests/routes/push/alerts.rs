@@ -95,6 +95,27 @@ fn a_short_failure_and_an_operator_s_pause_raise_none() {
 }
 
 #[test]
+fn a_message_that_has_waited_through_a_pause_does_not_make_the_next_one_late() {
+    let pushed = Pushed::on_aws(|_, _| 204);
+    let mut bus = pushed.start(Host::Functions);
+    pushed.change(json!({"paused": true})).is_ok();
+    pushed.publish([1]);
+    bus.run(600);
+    pushed.change(json!({"paused": false})).is_ok();
+    while pushed.accepted().is_empty() {
+        bus.run(1);
+    }
+    bus.run(1);
+    pushed.publish([100]);
+    assert_eq!(pushed.health()["problems"], json!([]));
+    // Nor a burst, once that delay is some minutes ago.
+    drop(bus);
+    pushed.world.clock.advance(SECOND * 150);
+    pushed.publish((2..20).map(|story| story * 100));
+    assert_eq!(pushed.health()["problems"], json!([]));
+}
+
+#[test]
 fn health_says_how_many_instances_were_granted() {
     let pushed = Pushed::on_aws(|_, _| 204);
     let ports = pushed.world.api.bus().ports();

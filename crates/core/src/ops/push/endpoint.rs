@@ -113,6 +113,15 @@ struct FailingMessage {
     until: Millis,
 }
 
+/// How long a message had been in the queue when it was first sent.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct QueueWait {
+    /// When it came into the queue.
+    pub enqueued_at: Millis,
+    /// When its first request began.
+    pub sent_at: Millis,
+}
+
 /// What to do with a message that the queue has handed out.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Step {
@@ -158,6 +167,9 @@ pub struct EndpointState {
     /// The oldest first. The deliveries of other stories do not clear it.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     failing: Vec<FailingMessage>,
+    /// The wait of the last message that had not failed before.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub last_wait: Option<QueueWait>,
 }
 
 impl EndpointState {

@@ -26,7 +26,7 @@ mod url_key;
 
 pub use attempts::ATTEMPTS_KEPT_FOR;
 pub use budget::Budget;
-pub use endpoint::{EndpointState, Failures, FinishedAttempt, Limits, Step};
+pub use endpoint::{EndpointState, Failures, FinishedAttempt, Limits, QueueWait, Step};
 pub use mapping::PushMapping;
 pub(super) use memos::PlacedOrder;
 pub use memos::{Order, WaitingMessage};

@@ -8,7 +8,7 @@ use futures::join;
 use storybus_protocol::push::PushResult;
 
 use super::attempts::{RingPlaces, logged};
-use super::endpoint::{EndpointState, Failures, FinishedAttempt, LONGEST_REST, Limits, Step};
+use super::endpoint::{EndpointState, Failures, FinishedAttempt, LONGEST_REST, Limits, QueueWait, Step};
 use super::memos::{Order, WaitingMessage};
 use super::target::Target;
 use crate::bus::Bus;
@@ -312,6 +312,10 @@ impl Pusher {
         let note = |endpoint: &mut EndpointState| {
             let failures = endpoint.note(attempt, earlier, limits, &|span| self.bus.spread(span));
             endpoint.note_message(attempt, enqueued_at, failures.as_ref());
+            if earlier.is_none() {
+                let sent_at = attempt.began;
+                endpoint.last_wait = Some(QueueWait { enqueued_at, sent_at });
+            }
             failures
         };
         {
