@@ -271,7 +271,7 @@ async fn with_totals(v: &Visit, selection: &Selection, mut form: Form) -> Result
         text::cut(&ids.join(", "), 188)
     );
     Ok(form.says(outdated).says(
-        "Those that the consumer does not need stay dead letters, unless you redrive with the outdated ones. \
+        "Outdated snapshots stay dead letters, unless the consumer needs them or you redrive with the outdated ones. \
          A total includes the newest snapshots that follow, so that no story stays outdated.",
     ))
 }

@@ -189,6 +189,9 @@ fn sentence(v: &Visit, health: &Health, finding: &Finding) -> String {
             format!("receives messages, and nothing succeeds. It has received the oldest {times}")
         }
         Cause::NothingSucceeds { failing: None } => "receives messages, and nothing succeeds".to_owned(),
+        Cause::MessageFails { failing } if failing.attempts <= 1 => {
+            "has held one message for too long without acknowledging it".to_owned()
+        }
         Cause::MessageFails { failing } => {
             let times = text::count(failing.attempts, "time");
             format!("has received one message {times} without acknowledging it")
