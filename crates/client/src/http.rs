@@ -16,7 +16,6 @@ use std::time::Duration;
 use futures::future::{Either, select};
 use http::header::{CONNECTION, CONTENT_LENGTH};
 use http::{HeaderMap, HeaderValue, Method};
-use reqwest::Url;
 
 use crate::answer::{About, Answer, Left, Outcome, Retry};
 use crate::ports::Clock;
@@ -24,7 +23,7 @@ use crate::{retry_after, text};
 
 pub use self::tls::{Authorities, Tls};
 pub use crate::retry_after::LONGEST as LONGEST_WAIT;
-pub use reqwest::{Request, RequestBuilder, dns};
+pub use reqwest::{Request, RequestBuilder, Url, dns};
 
 /// Settings of the connections.
 #[derive(Debug, Clone, Copy)]

@@ -51,6 +51,8 @@ mod held_epochs;
 #[cfg(feature = "http")]
 pub mod http;
 #[cfg(feature = "http")]
+pub mod oauth2;
+#[cfg(feature = "http")]
 mod operator;
 #[cfg(feature = "http")]
 mod producer;
