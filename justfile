@@ -283,6 +283,11 @@ bench-batches *ARGS:
     cargo build --profile dist --no-default-features
     bench/batches.py target/dist/storybus {{ ARGS }}
 
+# A round of notices for so many consumers, of which a tenth have an address that hangs
+bench-notices CONSUMERS="1000":
+    cargo build --profile dist -p storybus-cli --no-default-features
+    bench/notices.py target/dist/storybus {{ CONSUMERS }}
+
 # Push with many consumers, of which a fifth hang
 bench-push *ARGS:
     cargo build --profile dist --no-default-features

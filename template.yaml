@@ -151,7 +151,7 @@ Parameters:
     Type: String
     Default: "true"
     AllowedValues: ["true", "false"]
-    Description: Whether messages are pushed to the consumers' endpoints. With false they wait, as they must in a restored copy.
+    Description: Whether messages are pushed to the consumers' endpoints. With false they wait, as they must in a restored copy, and the bus posts no notices.
   DomainName:
     Type: String
     Default: ""
@@ -1205,6 +1205,8 @@ Resources:
       Environment:
         Variables:
           STORYBUS_STACK_ID: !Ref AWS::StackId
+          STORYBUS_PUSH: !Ref Push
+          STORYBUS_PUSH_ALLOW: !Ref PushAllow
       AutoPublishAlias: live
       AutoPublishAliasAllProperties: true
 

@@ -16,6 +16,8 @@
   push        an endpoint that is away gets every message once and in order when it is back
   catch-up    a push consumer gets the instances of its `push_concurrency`, if the account has them
   takedowns   a kill that a consumer cannot get comes blank, and a lost one moves the alarm
+  notices     the sweep posts signed notices, and an address that fails becomes a warning
+  oauth2      pushes have tokens, and a failing token endpoint makes no dead letter
   health      refusals, slow consumers, dead letters and failing pushes reach `status` and alarms;
               the commands that alarms name bring a missed kill to its consumer; needs jq
   reader      disabling a consumer denies its role, even if that role's own policy allows a receive
@@ -71,13 +73,14 @@ from . import (
     takedowns,
     teardown,
     upgrade,
+    vendors,
 )
 from .checks import Failure
 from .stack import Stack, local
 
 DRILLS = ["first-day", "deployment", "rehearsal", "denied", "restore", "restores", "held"]
 DRILLS += ["plain"]
-DRILLS += ["takedowns"]
+DRILLS += ["takedowns", "notices", "oauth2"]
 DRILLS += ["replay", "recursion", "push", "catch-up", "health", "reader", "stages", "stage-stack"]
 DRILLS += ["late-retry", "retention", "teardown"]
 ON_REQUEST = ["upgrade", "terraform", "cdk"]
@@ -139,6 +142,8 @@ def main() -> None:
         "push": push.long if options.long else push.short,
         "catch-up": catch_up.run,
         "takedowns": lambda stack: takedowns.run(stack, options.long),
+        "notices": vendors.notices,
+        "oauth2": vendors.oauth2,
         "health": lambda stack: health.run(stack, options.long),
         "reader": reader.run,
         "stages": stages.run,

@@ -24,6 +24,7 @@ LEFT_OUT = {
     "memo takedown-round/bus": "exists only while a round is too short for all open takedowns",
     "memo story-index-5/{workspace}/{digest:x}/{begun_at}/{epoch}": "new since 0.15.0",
     "memo restricted-stories/{workspace}": "new since 0.15.0",
+    "memo notices/{owner}/{created_at}/{revision}": "new since 0.15.0",
     "table damaged_message": "only `repair` fills it, from a damaged database",
     "memo expired-dead-letters/{consumer}": "a number that is shown for one day",
     "memo job-start/{consumer}": "a lock for the time of one request",

@@ -31,14 +31,14 @@ async fn list(
     Ok(bus
         .tenant_list(input.query.after.as_deref(), input.query.limit.0)
         .await?
-        .map(Tenant::from))
+        .map(|workspace| bus.caller().shown_workspace(workspace)))
 }
 
 async fn get(
     workspace: WorkspaceHandle<ViewWorkspace>,
     _: Input<endpoint::TenantGet>,
 ) -> Result<Tenant, Refusal> {
-    Ok(workspace.stored().clone().into())
+    Ok(workspace.caller().shown_workspace(workspace.stored().clone()))
 }
 
 async fn update(

@@ -113,7 +113,7 @@ pub struct ServeArgs {
     /// Let these networks read /metrics without a login, with the names of clients. Such as 10.20.0.0/16,127.0.0.1
     #[arg(long, value_name = "NETWORKS", env = "STORYBUS_METRICS_ALLOW")]
     pub metrics_allow: Option<Networks>,
-    /// Push nothing to the consumers' endpoints; their messages wait. For a copy of a live bus
+    /// Push nothing to the consumers' endpoints, whose messages wait, and post no notices. For a copy of a live bus
     #[arg(long, env = "STORYBUS_NO_PUSH", value_parser = WithoutLineEnd(BoolishValueParser::new()))]
     pub no_push: bool,
     /// Let people sign in to the console with OpenID Connect; the JSON file names the provider and maps a claim to roles

@@ -216,13 +216,15 @@ impl Edits {
         self.has(name).then(|| self.present_number(name)).transpose()
     }
 
+    /// The values that were sent, or else the stored ones.
+    pub(crate) fn present(&self, name: &str) -> &[String] {
+        let sent = self.0.iter().find(|sent| sent.name == name);
+        sent.map_or(&[], |sent| &sent.values)
+    }
+
     /// The number that was sent, or else the stored one.
     pub(crate) fn present_number(&self, name: &str) -> Result<Option<i64>, Refusal> {
-        let sent = self.0.iter().find(|sent| sent.name == name);
-        let number = sent
-            .and_then(|sent| sent.values.last())
-            .map(|text| text.parse())
-            .transpose();
+        let number = self.present(name).last().map(|text| text.parse()).transpose();
         number.map_err(|_| Refusal::request_invalid(format!("/{name}"), "must be a whole number"))
     }
 }

@@ -165,6 +165,8 @@ fn kept_settings(fields: &str) -> Vec<&'static str> {
         "push_headers" => "the push headers",
         "push_concurrency" => "the pushes at a time",
         "push_trust" => "the trusted certificates",
+        "token_url" | "client_id" | "client_secret" | "scope" | "parameters" => "the OAuth 2 credentials",
+        "notice_url" | "notice_format" | "notice_secret" => "the notices",
         "snapshot_days" => "the days to keep a last snapshot",
         "enforce_story_owner" => "the rule for owners",
         _ => "another setting",

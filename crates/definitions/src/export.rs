@@ -7,6 +7,7 @@ use serde_json::Value;
 use storybus_core::ops::admin::without_key;
 
 use super::format::{Definable, Defined, File, STATE, without_nulls};
+use super::hidden_settings::{NOTICE_URL, PUSH_OAUTH2};
 use super::push_headers::PUSH_HEADERS;
 use super::registry::{Existing, Kind, name, texts, workspaces};
 
@@ -69,6 +70,15 @@ pub fn export(all: &[Existing], format: Format, ids: bool) -> anyhow::Result<Exp
         .any(|one| !texts(&one.settings, PUSH_HEADERS).is_empty())
     {
         warnings.push("push_headers has names only; for another bus, write each as `Name: value`".to_owned());
+    }
+    let is_used = |setting| all.iter().any(|one| one.settings.contains_key(setting));
+    if is_used(PUSH_OAUTH2) {
+        warnings.push("push_oauth2 lacks its client_secret; for another bus, add it".to_owned());
+    }
+    if is_used(NOTICE_URL) {
+        let why =
+            "notice_url has only the host; for another bus, write the whole address and any notice_secret";
+        warnings.push(why.to_owned());
     }
     let mut file = File {
         workspaces: entries(&existing, ids)?,

@@ -4,13 +4,14 @@
 //! [`Plan::apply`] then makes the changes. The registry is the bus of this process, or one that the
 //! command line reaches over the operator API.
 //!
-//! The settings are those of the operator API's requests, so a new one needs no change here.
+//! The settings are those of the operator API's requests, so a new one needs no change here, unless it has a secret.
 
 mod client_files;
 mod conflicts;
 mod export;
 mod file;
 mod format;
+mod hidden_settings;
 mod matching;
 mod names;
 mod plan;

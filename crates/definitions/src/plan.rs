@@ -8,6 +8,7 @@ use storybus_protocol::admin::ClientSecret;
 
 use super::conflicts::{Release, beyond_capacity, is_admin, role_releases, system_releases};
 use super::file::{Definitions, Faults};
+use super::hidden_settings::{self, HIDDEN_SETTINGS};
 use super::matching::{Found, Workspace, find, operators_workspaces};
 use super::push_headers::{self, PUSH_HEADERS};
 use super::registry::{Entry, Existing, Kind, Registry, Settings, inventory, name, workspaces};
@@ -220,6 +221,11 @@ async fn keeps_an_admin<R: Registry>(
     Ok(false)
 }
 
+/// Whether a setting has a secret, which a [`Difference`] lacks because it is printed.
+fn has_secret(key: &str) -> bool {
+    key == PUSH_HEADERS || HIDDEN_SETTINGS.contains(&key)
+}
+
 /// The settings of an entry that differ on the bus. `known` are the ids of its workspaces.
 pub(super) fn differences(
     entry: &Entry,
@@ -236,7 +242,7 @@ pub(super) fn differences(
         ) == BTreeSet::from_iter(held.iter().filter(|id| known.contains(*id)));
     let settings = entry.settings.iter().chain(&entry.state);
     settings
-        .filter(|(key, _)| (*key != "tenants" || !has_its_workspaces) && *key != PUSH_HEADERS)
+        .filter(|(key, _)| (*key != "tenants" || !has_its_workspaces) && !has_secret(key))
         // An older bus lacks some settings, and behaves as their defaults say.
         .filter(|(key, to)| existing.settings.contains_key(*key) || !entry.kind.is_default(key, to))
         .filter_map(|(key, to)| {
@@ -247,6 +253,10 @@ pub(super) fn differences(
             push_headers::change(&entry.settings, existing)
                 .map(|(from, to)| (PUSH_HEADERS.to_owned(), Difference { from, to })),
         )
+        .chain(HIDDEN_SETTINGS.into_iter().filter_map(|key| {
+            let (from, to) = hidden_settings::change(key, &entry.settings, existing)?;
+            Some((key.to_owned(), Difference { from, to }))
+        }))
         .collect()
 }
 
@@ -321,8 +331,13 @@ impl Plan<'_> {
     ) -> Result<Vec<String>, R::Error> {
         let mut faults = Vec::new();
         for ((entry, existing), change) in self.entries.iter().zip(found).zip(&self.changes) {
-            let fault = push_headers::without_value(&entry.settings, *existing);
-            faults.extend(fault.map(|fault| format!("{}: {fault}", change.describe())));
+            let mut missing = hidden_settings::without_secret(&entry.settings, *existing);
+            missing.extend(push_headers::without_value(&entry.settings, *existing));
+            faults.extend(
+                missing
+                    .iter()
+                    .map(|fault| format!("{}: {fault}", change.describe())),
+            );
             if existing.is_none() && entry.kind == Kind::Operator && !entry.settings.contains_key("role") {
                 faults.push(format!(
                     "{}: role: a new operator needs one; write viewer, reader, operator or admin",
@@ -439,8 +454,7 @@ async fn write<R: Registry>(
         .settings
         .iter()
         .map(|(key, difference)| match entry.settings.get(key) {
-            // A difference is printed, so it lacks their values.
-            Some(lines) if key == PUSH_HEADERS => (key.clone(), lines.clone()),
+            Some(value) if has_secret(key) => (key.clone(), value.clone()),
             _ => (key.clone(), difference.to.clone()),
         });
     let changed = change.with(changed.collect());

@@ -1,8 +1,8 @@
 //! Compares a consumer's push headers with those on a bus, which tells only their names and digests.
 
 use serde_json::Value;
+use storybus_core::domain::networks::is_same_origin;
 use storybus_core::domain::push_header::PushHeader;
-use storybus_core::ops::admin::push_settings::is_same_origin;
 
 use super::registry::{Existing, Settings, texts};
 

@@ -6,14 +6,15 @@
 use std::collections::{HashMap, HashSet};
 
 use serde_json::Value;
-use storybus_core::ops::admin::push_settings::is_same_origin;
+use storybus_core::domain::networks::is_same_origin;
 
 use super::file::Definitions;
+use super::hidden_settings::{NOTICE_URL, PUSH_OAUTH2};
 use super::names::is_built_in;
 use super::plan::differences;
 use super::push_headers::PUSH_HEADERS;
 use super::record::{Applied, AppliedEntry};
-use super::registry::{Entry, Existing, Kind, name, workspaces};
+use super::registry::{Entry, Existing, Kind, Settings, name, workspaces};
 
 /// The part of a file that a start applies.
 pub struct Changed {
@@ -108,18 +109,27 @@ pub fn changed(
 /// Gives the settings that were not edited the bus's values, and returns their names.
 fn keep_unedited(entry: &mut Entry, existing: &Existing, is_edited: impl Fn(&str) -> bool) -> Vec<String> {
     let [new_url, old_url] = [&entry.settings, &existing.settings].map(|it| it.get("push_url")?.as_str());
-    // The other settings of an endpoint begin and end with it. Its headers and certificates are for one host, so they
-    // come from the side whose URL counts.
+    // The other settings of an endpoint begin and end with it. Its headers, certificates and credentials are for one
+    // host, so they come from the side whose URL counts.
     let goes_with_url = |key: &str| match new_url {
         None => key.starts_with("push_"),
         Some(new) => {
             let is_moved = !old_url.is_some_and(|old| is_same_origin(new, old));
-            let is_for_host = [PUSH_HEADERS, "push_trust"].contains(&key);
+            let is_for_host = [PUSH_HEADERS, "push_trust", PUSH_OAUTH2].contains(&key);
             is_moved && (is_for_host || (key.starts_with("push_") && old_url.is_none()))
         }
     };
+    // The same goes for the format and the secret of notices, if one side has no address.
+    let has_address = |settings: &Settings| settings.get(NOTICE_URL).is_some_and(Value::is_string);
+    let lacks_address = !has_address(&entry.settings) || !has_address(&existing.settings);
     let keys = entry.settings.keys().chain(entry.state.keys());
-    let kept = keys.filter(|key| !is_edited(if goes_with_url(key) { "push_url" } else { key }));
+    let kept = keys.filter(|key| {
+        !is_edited(match key.as_str() {
+            key if goes_with_url(key) => "push_url",
+            key if lacks_address && key.starts_with("notice_") => NOTICE_URL,
+            key => key,
+        })
+    });
     let kept = Vec::from_iter(kept.cloned());
     for key in &kept {
         if entry.state.remove(key).is_none() {

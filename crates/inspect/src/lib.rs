@@ -2,7 +2,7 @@
 //! stories.
 //!
 //! Each question has one answer here. The API, the console and the command line only print it. Nothing in this
-//! crate is on a message's path, and it writes only memos.
+//! crate is on a message's path, and it writes only memos. It also posts the notices about its findings.
 
 pub mod health;
 pub mod history;

@@ -13,7 +13,7 @@ use storybus_core::ports::Memo;
 use storybus_core::ports::activity::ACTIVITY_RETENTION;
 use storybus_protocol::id::{ConnectionId, WorkspaceId};
 
-use crate::health::Traffic;
+use crate::health::{NoticeState, Recipient, Traffic};
 use crate::history::{RestrictedStories, StoryIndex};
 use crate::reader::Reader;
 
@@ -28,6 +28,17 @@ impl Reader {
     /// queue's chart begins again.
     pub(crate) fn queue_depths_memo(consumer: &ConnectionId) -> Memo<Vec<(i64, u64)>> {
         Memo::new(format!("depth/{consumer}"), Duration::from_hours(30 * 24))
+    }
+
+    /// The notices that an address has got. Without it, the address gets a first notice again, with each open
+    /// finding as a new one. The key has the time of creation, because a fixed id can be used again.
+    pub(crate) fn notices_memo(recipient: &Recipient) -> Memo<NoticeState> {
+        let (owner, Millis(created_at)) = (recipient.subject.id(), recipient.created_at);
+        let revision = recipient.address.revision;
+        Memo::new(
+            format!("notices/{owner}/{created_at}/{revision}"),
+            Duration::from_hours(60 * 24),
+        )
     }
 
     /// It lasts as long as the archive. Without it, the next list of holds reads the archive from its start.

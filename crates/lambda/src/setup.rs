@@ -18,6 +18,7 @@ use sha2::{Digest as _, Sha256};
 use storybus_aws::{Aws, Config};
 use storybus_core::Bus;
 use storybus_core::ports::{Clock, Random, StoreError};
+use storybus_webhook::{HttpEndpoints, MACHINE_TRUST};
 use tokio::time::timeout;
 
 use crate::invocation::Invocation;
@@ -41,6 +42,8 @@ const NEW_REFUSED_KILL: Duration = Duration::from_secs(900);
 const NEW_MISSING_TAKEDOWN: Duration = Duration::from_mins(30);
 /// After this time, the round of takedowns begins no further page.
 const TAKEDOWN_ROUND: Duration = Duration::from_secs(30);
+/// The time limit of the round of notices, which runs while the sweep does its other work.
+const NOTICE_ROUND: Duration = Duration::from_secs(60);
 /// The work for a custom resource stops this long before the Lambda timeout, which leaves time to
 /// respond to CloudFormation.
 const MARGIN: Duration = Duration::from_secs(30);
@@ -148,6 +151,19 @@ impl Setup {
     async fn sweep(&self) -> Result<(), StoreError> {
         let watched = self.watch_topics().await;
         let followed = self.follow_takedowns().await;
+        let ((), maintained) = tokio::join!(self.send_notices(), self.maintain());
+        maintained.and(watched).and(followed)
+    }
+
+    async fn send_notices(&self) {
+        // Lambda freezes an instance between two sweeps, so no connection is kept for the next one.
+        let endpoints = HttpEndpoints::new(self.bus.settings().push_networks.clone());
+        let endpoints = endpoints.with_trust_setting(MACHINE_TRUST);
+        // An error can be ignored here, because the core has already logged it.
+        let _ = storybus_inspect::health::send_notices(&self.bus, &endpoints, NOTICE_ROUND).await;
+    }
+
+    async fn maintain(&self) -> Result<(), StoreError> {
         self.sample().await;
         // Create the signing key if there is none, and copy missing public keys from the secret to
         // the table. A table that was restored by hand may lack them.
@@ -185,12 +201,7 @@ impl Setup {
         archive.record_retention().await?;
         let purged = sweeper.purge_deleted_workspaces().await;
         sweeper.follow_stack().await?;
-        self.report_orphans()
-            .await
-            .and(keys)
-            .and(watched)
-            .and(purged)
-            .and(followed)
+        self.report_orphans().await.and(keys).and(purged)
     }
 
     /// Takes the round of takedowns, and writes a log line and a metric for each consumer that lacks some.

@@ -244,6 +244,7 @@ pub const PARTS: &[(&str, &[(&str, Grants)])] = &[
             ("deleted workspaces", grants::WORKSPACE_PURGE),
             ("watchdog", grants::WATCHDOG),
             ("queues", grants::QUEUES_DEPTH),
+            ("queues, for notices", grants::QUEUES_COUNT),
             ("queue_control, for the oldest message", grants::QUEUE_AGE),
             ("dead_letters, for their alarms", grants::DEAD_LETTERS_NEWEST),
             ("stories, to end their marks", grants::STORY_PUBLISHERS),

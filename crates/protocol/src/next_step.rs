@@ -74,6 +74,8 @@ pub enum NextStep {
     RenewCertificate,
     /// Take a backup.
     TakeBackup,
+    /// Correct or remove the address for notices.
+    CheckNoticeUrl,
     /// A step that only a newer bus knows.
     #[serde(other)]
     #[cfg_attr(feature = "schema", schemars(skip))]
@@ -147,6 +149,9 @@ impl NextStep {
             Self::EmptyQueue => "Start its client, or purge its queue and its dead letters.",
             Self::RenewCertificate => "Renew it. The bus loads the new files without a restart.",
             Self::TakeBackup => "Look at the job that runs storybus backup.",
+            Self::CheckNoticeUrl => {
+                "Let an admin correct or remove the address for notices. The bus keeps trying."
+            }
             Self::Unknown => "The bus is newer than this program. Upgrade this program, or open the console.",
             Self::ShowMessage { .. }
             | Self::ShowAttempts

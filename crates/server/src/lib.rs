@@ -23,6 +23,7 @@ pub mod limits;
 mod log;
 pub mod metrics;
 mod monitoring;
+mod notices;
 mod owner;
 mod planned_faults;
 pub mod ports;

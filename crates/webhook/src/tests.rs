@@ -81,6 +81,7 @@ impl Server {
             headers: Vec::new(),
             secret_headers,
             trust: None,
+            oauth2: None,
             body: "{}".into(),
         };
         endpoints.post(request, Duration::from_secs(60)).await
@@ -112,6 +113,7 @@ async fn post(allowed: &str, url: &str, seconds: u64) -> Reply {
         headers: vec![("webhook-id", "m1".to_owned())],
         secret_headers: &[],
         trust: None,
+        oauth2: None,
         body: "{}".into(),
     };
     endpoints.post(request, Duration::from_secs(seconds)).await

@@ -13,6 +13,7 @@ mod lag;
 mod last_phase;
 mod limits;
 mod messages;
+mod notices;
 mod one_message;
 mod own_queue;
 mod pages;

@@ -65,7 +65,8 @@ fn near_json() -> impl Strategy<Value = serde_json::Value> {
         3 => prop::sample::select(vec![
             "name", "strict_message_types", "system_ids", "message_types", "role_arn", "rate", "per_second", "burst",
             "topic_prefixes", "sources", "max_receives", "visibility_seconds", "reader_role_arn", "push_url", "push_headers",
-            "push_concurrency", "push_trust", "paused",
+            "push_concurrency", "push_trust", "paused", "push_oauth2", "token_url", "client_id", "client_secret", "scope",
+            "parameters", "notice_url", "notice_format", "notice_secret",
             "receipt_handles", "delay_seconds", "reason", "som_version", "message_id", "correlation_id", "message_type",
             "timestamp", "originating_system", "system_id", "system_type", "topic", "payload",
         ]).prop_map(str::to_owned),

@@ -13,6 +13,7 @@ use storybus_protocol::skills::Registration;
 use super::api::Api;
 use super::flags::{self, Noun, Paging, either};
 use super::names::{Names, Resource as _};
+use super::notices::{self, NoticeFlags};
 use super::resources::{self, entries, resettable, state};
 use super::setup_file::LoginFile;
 use super::{filters, push};
@@ -137,6 +138,11 @@ pub struct Settings {
     /// Trust only this for the push endpoint: a PEM file with its own certificate or its authority; an empty value ('') removes it
     #[arg(long = "push-trust-file", value_name = "FILE")]
     push_trust: Option<ResettableText>,
+    /// Send an OAuth 2 token with each push: a JSON file with token_url, client_id, client_secret and optionally scope and parameters, or - for the standard input; an empty value ('') removes it
+    #[arg(long = "push-oauth2-file", value_name = "FILE")]
+    push_oauth2: Option<ResettableText>,
+    #[command(flatten)]
+    notices: NoticeFlags,
 }
 
 impl Settings {
@@ -160,6 +166,10 @@ impl Settings {
                 .push_concurrency
                 .map(|most| (most > 0).then_some(most.into())),
             push_trust: push::read_trust(self.push_trust.as_deref())?,
+            push_oauth2: push::read_oauth2(self.push_oauth2.as_deref())?,
+            notice_url: self.notices.url()?,
+            notice_format: self.notices.format(),
+            notice_secret: self.notices.secret()?,
             name,
             message_types: self.message_types.as_deref().map(entries),
             topic_prefixes: self.topic_prefixes.as_deref().map(entries),
@@ -383,6 +393,9 @@ fn fields(consumer: &Consumer, workspaces: &Names) -> Fields {
         push_header_digests: _,
         push_concurrency,
         push_trust,
+        push_oauth2,
+        push_oauth2_digest: _,
+        notices,
         paused,
         disabled,
         created_at,
@@ -427,6 +440,11 @@ fn fields(consumer: &Consumer, workspaces: &Names) -> Fields {
             .as_deref()
             .map(|pem| ("trusts", Cell::new(shown_text("push_trust", pem)))),
     );
+    fields.extend(push_oauth2.as_ref().map(|it| {
+        let source = format!("{} as {}", shown_text("push_url", &it.token_url), it.client_id);
+        ("tokens from", Cell::value(&source))
+    }));
+    fields.extend(notices::field(notices));
     fields.extend(settled_by.map(|at| ("settled by", Cell::time(at))));
     fields
 }

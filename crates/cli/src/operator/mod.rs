@@ -27,6 +27,7 @@ mod lost_kills;
 mod message_list;
 mod messages;
 mod names;
+mod notices;
 mod operators;
 mod producers;
 mod profiles;

@@ -9,6 +9,7 @@ use super::api::Api;
 use super::filters;
 use super::flags::{Noun, Paging, either};
 use super::names::{Names, Resource as _};
+use super::notices::{self, NoticeFlags};
 use super::resources::{self, entries, resettable, state};
 use super::setup_file::LoginFile;
 use crate::exit::Failure;
@@ -100,6 +101,8 @@ pub struct Settings {
     /// AWS role that may publish as this producer; in an update an empty value ('') removes it
     #[arg(long, value_name = "ARN")]
     role_arn: Option<ResettableText>,
+    #[command(flatten)]
+    notices: NoticeFlags,
 }
 
 fn parse_rate(text: &str) -> Result<RateMembers, &'static str> {
@@ -132,6 +135,9 @@ pub(super) fn run(noun: &Noun<ProducersVerb>) -> Result<(), Failure> {
                 message_types: Some(entries(message_types)),
                 role_arn: resettable(settings.role_arn.as_deref()),
                 rate: settings.rate.map(Some),
+                notice_url: settings.notices.url()?,
+                notice_format: settings.notices.format(),
+                notice_secret: settings.notices.secret()?,
                 disabled: None,
             };
             let request = operator.create_producer(api.workspace_id()?, &members);
@@ -165,6 +171,9 @@ pub(super) fn run(noun: &Noun<ProducersVerb>) -> Result<(), Failure> {
                 message_types: message_types.as_deref().map(entries),
                 role_arn: resettable(settings.role_arn.as_deref()),
                 rate: (settings.rate.is_some() || *no_rate).then_some(settings.rate),
+                notice_url: settings.notices.url()?,
+                notice_format: settings.notices.format(),
+                notice_secret: settings.notices.secret()?,
                 disabled: either(*disable, *enable),
             };
             let found = api.named::<Producer>(producer)?;
@@ -209,6 +218,7 @@ fn fields(producer: &Producer, workspaces: &Names) -> Fields {
         message_types,
         role_arn,
         rate,
+        notices,
         disabled,
         created_at,
         // `filters` prints warnings that name the flags.
@@ -218,7 +228,7 @@ fn fields(producer: &Producer, workspaces: &Names) -> Fields {
         Some(Rate { per_second, burst }) => format!("{per_second} a second, {burst} at once"),
         None => "no limit".to_owned(),
     };
-    vec![
+    let mut fields = vec![
         ("producer", Cell::value(client_id)),
         ("name", Cell::value(name)),
         ("workspace", workspaces.field(workspace.as_str())),
@@ -228,5 +238,7 @@ fn fields(producer: &Producer, workspaces: &Names) -> Fields {
         ("rate", Cell::new(rate)),
         ("role", Cell::value(role_arn)),
         ("created", Cell::time(*created_at)),
-    ]
+    ];
+    fields.extend(notices::field(notices));
+    fields
 }

@@ -4,6 +4,7 @@ use std::path::Path;
 
 use storybus_client::Named as _;
 use storybus_protocol::admin::Consumer;
+use storybus_protocol::admin::PushOAuth2Members;
 use storybus_protocol::push::PushState;
 
 use super::api::Api;
@@ -106,6 +107,24 @@ pub(super) fn read_setting(flag: &str, file: Option<&str>) -> Result<Option<Opti
     let read =
         read.map_err(|error| Failure::unusable(format!("{flag}: {}", error.of(file.unwrap_or_default()))))?;
     Ok(Some(Some(read.text.replace("\r\n", "\n"))))
+}
+
+/// The member for `--push-oauth2-file`.
+pub(super) fn read_oauth2(file: Option<&str>) -> Result<Option<Option<PushOAuth2Members>>, Failure> {
+    const FLAG: &str = "--push-oauth2-file";
+    const FORM: &str = r#"give a file such as {"token_url": "https://…", "client_id": "…", "client_secret": "…"}, which may also have scope and parameters"#;
+    // No error may repeat the argument or the file's content, because either can have the secret.
+    if file.is_some_and(|file| file.trim_start().starts_with('{')) {
+        return Err(Failure::unusable(format!("{FLAG}: {FORM}")));
+    }
+    let parse = |text: String| {
+        serde_json::from_str(&text).map_err(|error| {
+            let (line, column) = (error.line(), error.column());
+            Failure::unusable(format!("{FLAG}: cannot use line {line}, column {column}; {FORM}"))
+        })
+    };
+    let text = read_setting(FLAG, file)?;
+    text.map(|text| text.map(parse).transpose()).transpose()
 }
 
 /// Says where the signing secret is, after an endpoint was set.

@@ -42,6 +42,7 @@ hints}], \"hints\": [], \"restores\": [], \"last_backup_at\", \"findings\": []}.
 A consumer's code is takedown_missing, disabled, paused, no_secret, not_reading,
 not_acknowledging, push_gone, push_stalled, dead_letters, dead_letters_expired, holds_archive or unknown. A producer's is refused or
 silent, a story's is kill_refused or interrupted_and_refused, and that of the bus certificate_expiring, backup_overdue or restore_open.
+A consumer, a producer and a workspace can also have notices_fail.
 
 Example:
   storybus status -w \"Harbour News\"";
@@ -292,11 +293,22 @@ pub(super) fn run(args: &StatusArgs) -> Result<(), Failure> {
             output::count(seen, "consumer", "consumers")
         ),
     };
-    workspaces.retain(|it| {
-        report.findings.contains_key(&Subject::Workspace {
-            tenant: it.tenant.clone(),
+    let of_workspace = |workspace: &Tenant, has_cause: fn(&FindingCause) -> bool| {
+        let subject = Subject::Workspace {
+            tenant: workspace.tenant.clone(),
+        };
+        let mut own = report.findings.get(&subject).into_iter().flatten();
+        own.find(|it| has_cause(&it.cause)).copied()
+    };
+    let failing_notices = Vec::from_iter(workspaces.iter().filter_map(|workspace| {
+        let finding = of_workspace(workspace, |it| matches!(it, FindingCause::NoticesFail { .. }))?;
+        Some(Finding {
+            summary: format!("{}: {}", workspace.name, finding.summary),
+            ..finding.clone()
         })
-    });
+    }));
+    let failing_notices = Vec::from_iter(&failing_notices);
+    workspaces.retain(|it| of_workspace(it, |cause| *cause == FindingCause::RestoreOpen).is_some());
     let restores = OpenRestores::read(&api, &workspaces)?;
     let last_backup_at = api.call(api.operator.bus_health())?.last_backup_at;
     let of_bus = report.findings.remove(&Subject::Bus).unwrap_or_default();
@@ -307,6 +319,7 @@ pub(super) fn run(args: &StatusArgs) -> Result<(), Failure> {
     };
     if args.common.json {
         let mut bus_hints = commands.hint_documents(&of_bus);
+        bus_hints.extend(commands.hint_documents(&failing_notices));
         bus_hints.extend(restores.hint(&api.carried));
         return output::value(&json!({
             "consumers": report.consumers.documents,
@@ -329,6 +342,7 @@ pub(super) fn run(args: &StatusArgs) -> Result<(), Failure> {
     if !of_bus.is_empty() {
         fields.push(("bus", commands.cell(&of_bus)));
     }
+    fields.extend((failing_notices.iter()).map(|it| ("workspace", commands.cell(&[*it]))));
     if !fields.is_empty() {
         output::text("\n")?;
         output::fields(&fields)?;

@@ -7,6 +7,7 @@ use storybus_protocol::admin::{Tenant, TenantMembers};
 use super::api::Api;
 use super::flags::{Noun, Paging, either};
 use super::names::Resource as _;
+use super::notices::{self, NoticeFlags};
 use super::resources;
 use crate::exit::Failure;
 use crate::output::{self, Cell, Fields, Yes};
@@ -34,7 +35,7 @@ pub enum WorkspacesVerb {
         #[arg(long)]
         strict: bool,
         #[command(flatten)]
-        stories: StorySettings,
+        settings: Settings,
     },
     /// Change the given settings of a workspace
     #[command(after_help = "Example:\n  storybus workspaces update \"Harbour News\" --no-strict")]
@@ -51,7 +52,7 @@ pub enum WorkspacesVerb {
         #[arg(long)]
         no_strict: bool,
         #[command(flatten)]
-        stories: StorySettings,
+        settings: Settings,
     },
     /// Delete a workspace without clients
     #[command(
@@ -66,7 +67,7 @@ pub enum WorkspacesVerb {
 }
 
 #[derive(Debug, Args)]
-pub struct StorySettings {
+pub struct Settings {
     /// Days to keep a story's last snapshot after its last change, 1 to 3,650; 0 is the archive's time, as initially
     #[arg(long, value_name = "DAYS")]
     snapshot_days: Option<u32>,
@@ -76,16 +77,21 @@ pub struct StorySettings {
     /// Let any producer of snapshots change any story, as initially
     #[arg(long)]
     no_enforce_story_owner: bool,
+    #[command(flatten)]
+    notices: NoticeFlags,
 }
 
-impl StorySettings {
-    fn members(&self, name: Option<String>, strict: Option<bool>) -> TenantMembers {
-        TenantMembers {
+impl Settings {
+    fn members(&self, name: Option<String>, strict: Option<bool>) -> Result<TenantMembers, Failure> {
+        Ok(TenantMembers {
             name,
             strict_message_types: strict.map(Some),
             snapshot_days: self.snapshot_days.map(|days| (days > 0).then_some(days.into())),
             enforce_story_owner: either(self.enforce_story_owner, self.no_enforce_story_owner).map(Some),
-        }
+            notice_url: self.notices.url()?,
+            notice_format: self.notices.format(),
+            notice_secret: self.notices.secret()?,
+        })
     }
 }
 
@@ -113,9 +119,9 @@ pub(super) fn run(noun: &Noun<WorkspacesVerb>) -> Result<(), Failure> {
         WorkspacesVerb::Create {
             name,
             strict,
-            stories,
+            settings,
         } => {
-            let members = stories.members(Some(name.clone()), strict.then_some(true));
+            let members = settings.members(Some(name.clone()), strict.then_some(true))?;
             let created = api.call_once(
                 api.operator.create_workspace(&members),
                 "storybus workspaces list",
@@ -139,9 +145,9 @@ pub(super) fn run(noun: &Noun<WorkspacesVerb>) -> Result<(), Failure> {
             name,
             strict,
             no_strict,
-            stories,
+            settings,
         } => {
-            let members = stories.members(name.clone(), either(*strict, *no_strict));
+            let members = settings.members(name.clone(), either(*strict, *no_strict))?;
             let found = api.named::<Tenant>(workspace_name)?;
             resources::require_change(&members)?;
             let changed = api.call(api.operator.update_workspace(found.id(), &members))?;
@@ -174,8 +180,9 @@ fn fields(workspace: &Tenant) -> Fields {
         created_at,
         snapshot_days,
         enforce_story_owner,
+        notices,
     } = workspace;
-    vec![
+    let mut fields = vec![
         ("workspace", Cell::value(id)),
         ("name", Cell::value(name)),
         ("strict", Cell::value(strict_message_types)),
@@ -195,5 +202,7 @@ fn fields(workspace: &Tenant) -> Fields {
             }),
         ),
         ("created", Cell::time(*created_at)),
-    ]
+    ];
+    fields.extend(notices::field(notices));
+    fields
 }

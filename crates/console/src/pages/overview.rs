@@ -7,7 +7,8 @@ use askama::Template;
 use storybus_core::domain::job::Job;
 use storybus_core::domain::time::Millis;
 use storybus_protocol::admin::StoryTrouble;
-use storybus_protocol::finding::{Finding, FindingCause, NextStep, Severity};
+use storybus_protocol::finding::{Finding, FindingCause, NextStep, Severity, Subject};
+use storybus_protocol::health::FindingList;
 use storybus_protocol::id::WorkspaceId;
 use storybus_protocol::rights::{ViewAccount, ViewWorkspace};
 
@@ -42,6 +43,8 @@ struct Overview<'a> {
     certificate_end: Option<Millis>,
     /// The time of the last backup, if the next is overdue.
     overdue_backup: Option<Millis>,
+    /// The names of the producers and workspaces whose notices fail, each with its finding.
+    failing_notices: Vec<(String, &'a Finding)>,
     restores: OpenRestores<'a>,
     /// Whether the only workspace has no story.
     is_unused: bool,
@@ -86,6 +89,22 @@ fn refused_stories(findings: &[Finding], has_cause: fn(&FindingCause) -> bool) -
     groups.collect()
 }
 
+/// A consumer's card has this finding among its others.
+fn failing_notices<'a>(v: &Visit, list: &'a FindingList) -> Vec<(String, &'a Finding)> {
+    let failing = (list.findings.iter()).filter(|it| matches!(it.cause, FindingCause::NoticesFail { .. }));
+    Vec::from_iter(failing.filter_map(|finding| {
+        let name = match &finding.subject {
+            Subject::Workspace { tenant } => v.workspace_label(tenant.as_str()),
+            Subject::Producer { client_id, .. } => {
+                let mut producers = list.tenants.iter().flat_map(|it| &it.producers);
+                producers.find(|it| it.client_id == *client_id)?.name.clone()
+            }
+            _ => return None,
+        };
+        Some((name, finding))
+    }))
+}
+
 impl Overview<'_> {
     /// How many things need attention.
     fn attention(&self) -> usize {
@@ -96,6 +115,7 @@ impl Overview<'_> {
             + BTreeSet::from_iter(stories).len()
             + usize::from(self.certificate_end.is_some())
             + usize::from(self.overdue_backup.is_some())
+            + self.failing_notices.len()
             + usize::from(!self.restores.is_empty())
     }
 }
@@ -158,6 +178,7 @@ pub(crate) async fn show(v: &Visit) -> Answer {
             _ => None,
         }),
         restores: OpenRestores::of(v, |workspace| is_restored(workspace.id.clone())).await?,
+        failing_notices: failing_notices(v, &list),
         is_unused,
         v,
         troubled: all,

@@ -91,7 +91,10 @@ impl Producers {
             .take_while(|at| *at <= v.now)
             .map(|at| (at.0, (0, 0)))
             .collect();
-        let findings: BTreeMap<_, _> = list.findings.iter().map(|it| (&it.subject, it)).collect();
+        // The overview has a note for notices that fail.
+        let of_traffic =
+            (list.findings.iter()).filter(|it| !matches!(it.cause, FindingCause::NoticesFail { .. }));
+        let findings: BTreeMap<_, _> = of_traffic.map(|it| (&it.subject, it)).collect();
         let (mut rules, mut failing, mut silent, mut others) =
             (Vec::new(), Vec::new(), Vec::new(), Vec::new());
         for workspace in &list.tenants {

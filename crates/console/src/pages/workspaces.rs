@@ -6,6 +6,7 @@ use storybus_core::domain::refusal::Refusal;
 use storybus_core::ops::admin::TenantMembers;
 use storybus_protocol::rights::{ManageBus, ManageWorkspace, ViewAccount, ViewWorkspace};
 
+use super::settings::notices;
 use crate::form::{Field, Form};
 use crate::link::Link;
 use crate::reply::{Answer, page, redirect};
@@ -66,6 +67,8 @@ fn form(
             old.is_some_and(|old| old.enforce_story_owner),
         ),
     ];
+    form.fields
+        .extend(notices::fields(old.and_then(|old| old.notices.as_deref())));
     if let Some(old) = old {
         (form.is_change, form.action) = (true, v.here().with("w", &old.id));
     }
@@ -73,6 +76,9 @@ fn form(
     let members = edits.number("snapshot_days").map(|snapshot_days| TenantMembers {
         snapshot_days,
         enforce_story_owner: edits.ticked("enforce_story_owner").map(Some),
+        notice_url: edits.optional("notice_url"),
+        notice_format: edits.optional("notice_format"),
+        notice_secret: edits.optional("notice_secret"),
         name: edits.text("name"),
         strict_message_types: edits.ticked("strict").map(Some),
     });

@@ -293,3 +293,57 @@ fn workspaces_with_one_name_have_their_ids_beside_it() {
     }
     assert!(!form.says("Sport").text().contains("Sport ("));
 }
+
+#[test]
+fn a_form_takes_secrets_once_and_keeps_them_through_other_edits() {
+    const SIGNING: &str = "whsec_MDEyMzQ1Njc4OTAxMjM0NTY3ODkwMTIzNDU2Nzg5MDE=";
+    let world = World::new();
+    let (room, cookie) = (pushed_room(&world), world.sign_in(&world.admin));
+    let workspace = format!("tenants/{}", room.id);
+    let consumer = format!("{workspace}/consumers/{}", room.consumer.id);
+    let forms = [
+        (room.page("consumer-form"), consumer.clone()),
+        (
+            format!("producer-form?w={}&id={}", room.id, room.producer.id),
+            format!("{workspace}/producers/{}", room.producer.id),
+        ),
+        (format!("workspace-form?w={}", room.id), workspace),
+    ];
+    let save = |page: &str, edits: &[(&str, &str)]| world.submit(&cookie, &world.get(&cookie, page), edits);
+    let stored = |path: &str| world.manage("PATCH", path, json!({}));
+    for (page, path) in &forms {
+        let edits = [
+            ("notice_url", "https://chat.example/KEY"),
+            ("notice_secret", SIGNING),
+        ];
+        assert_eq!(save(page, &edits).status, 303);
+        let (mut expected, html) = (stored(path), world.get(&cookie, page).html);
+        assert!(
+            html.contains("\"https://chat.example\"") && !html.contains("KEY") && !html.contains(SIGNING)
+        );
+        assert_eq!(save(page, &[("notice_format", "teams")]).status, 303);
+        expected["notice_format"] = json!("teams");
+        assert_eq!(stored(path), expected);
+        assert_eq!(save(page, &[("notice_url", "")]).status, 303);
+        assert_eq!(stored(path).get("notice_url"), None);
+    }
+
+    let page = &forms[0].0;
+    save(page, &[("client_id", "bus")]).says("OAuth 2 token URL: is needed");
+    let credentials = [
+        ("token_url", "https://login.example/token"),
+        ("client_id", "bus"),
+        ("client_secret", "hush-hush"),
+        ("parameters", "audience=a=b"),
+    ];
+    assert_eq!(save(page, &credentials).status, 303);
+    let mut expected = stored(&consumer);
+    assert_eq!(expected["push_oauth2"]["parameters"], json!({"audience": "a=b"}));
+    assert!(!world.get(&cookie, page).html.contains("hush-hush"));
+    assert_eq!(save(page, &[("scope", "stories")]).status, 303);
+    expected["push_oauth2"]["scope"] = json!("stories");
+    assert_eq!(stored(&consumer), expected);
+    save(page, &[("push_url", "https://other.example/")]).says("OAuth 2 client secret: is needed");
+    assert_eq!(save(page, &[("token_url", "")]).status, 303);
+    assert_eq!(stored(&consumer).get("push_oauth2"), None);
+}

@@ -13,7 +13,9 @@ use storybus_protocol::skills::Registration;
 use super::archived::Head;
 use super::filter::{Filter, TypePattern};
 use super::message::Attributes;
+use super::notice_address::NoticeAddress;
 use super::push_header::PushHeader;
+use super::push_oauth2::OAuth2Credentials;
 use super::restore::RestoreRecord;
 use super::time::Millis;
 
@@ -39,6 +41,9 @@ pub struct Workspace {
     /// Whether only a story's owner may publish its snapshots.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub enforce_story_owner: bool,
+    /// Where its notices go.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub notices: Option<Box<NoticeAddress>>,
     /// When it was made.
     pub created_at: Millis,
     /// Each time that the bus was restored from a backup, or repaired with losses.
@@ -202,6 +207,16 @@ impl Connection {
         }
     }
 
+    /// Where its notices go, if it is a producer or a consumer with such an address.
+    #[must_use]
+    pub fn notices(&self) -> Option<&NoticeAddress> {
+        match &self.role {
+            Role::Consumer(consumer) => consumer.notices.as_deref(),
+            Role::Producer(producer) => producer.notices.as_deref(),
+            Role::Operator(_) => None,
+        }
+    }
+
     /// Whether it is a consumer whose queue a registered role may read. On AWS, a pause does not hold that role.
     #[must_use]
     pub fn has_direct_reader(&self) -> bool {
@@ -313,6 +328,9 @@ pub struct Producer {
     pub role_arn: Option<String>,
     /// How often it may publish.
     pub rate: Option<Rate>,
+    /// Where its notices go.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub notices: Option<Box<NoticeAddress>>,
 }
 
 /// An IAM role as a signed request tells it: such a request names the session that it was assumed
@@ -380,6 +398,9 @@ pub struct Consumer {
     /// The skills that an operator has registered for it.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub registrations: Vec<Registration>,
+    /// Where its notices go.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub notices: Option<Box<NoticeAddress>>,
 }
 
 impl Default for Consumer {
@@ -397,6 +418,7 @@ impl Default for Consumer {
             push_ended_at: None,
             self_service: true,
             registrations: Vec::new(),
+            notices: None,
         }
     }
 }
@@ -408,8 +430,8 @@ pub struct Push {
     pub url: String,
     /// The secrets that sign each request, oldest first: one, or two during a rotation.
     pub secrets: Vec<PushSecret>,
-    /// The version of the connection that last changed the URL, the headers or the trust, or resumed
-    /// it. What the endpoint answered before that is forgotten.
+    /// The version of the connection that last changed the URL, the headers, the trust or the
+    /// credentials, or resumed it. What the endpoint answered before that is forgotten.
     pub revision: u64,
     /// Further headers of each request.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -420,6 +442,9 @@ pub struct Push {
     /// Certificates in PEM that replace the public authorities.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub trust: Option<String>,
+    /// The credentials for its bearer tokens, if it demands those.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub oauth2: Option<OAuth2Credentials>,
 }
 
 /// A filter that a consumer had.

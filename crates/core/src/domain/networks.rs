@@ -56,6 +56,19 @@ pub const NOT_PUBLIC: &str = "the endpoint has no public address; to allow its n
 /// Why the bus does not send to an `http://` URL.
 pub const NOT_HTTPS: &str = "the endpoint must use https://; http:// is only for the networks of --push-allow, or of the stack's parameter PushAllow";
 
+/// The scheme, host and port of a URL, without a slash at the end. `…` for a text that is not a URL.
+#[must_use]
+pub fn origin_of(url: &str) -> String {
+    Url::parse(url).map_or_else(|_| "…".to_owned(), |url| url.origin().ascii_serialization())
+}
+
+/// Whether two URLs have the same scheme, host and port.
+#[must_use]
+pub fn is_same_origin(one: &str, other: &str) -> bool {
+    let origin = |url| Url::parse(url).map(|url| url.origin()).ok();
+    origin(one) == origin(other)
+}
+
 /// A list of networks, such as those that the bus may send to besides the public internet.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Networks(Vec<IpNet>);

@@ -14,6 +14,7 @@ use storybus_protocol::pull::STORY_EPOCH;
 use storybus_protocol::push::PushResult;
 
 use super::push_header::PushHeader;
+use super::push_oauth2::TokenSource;
 use super::time::Millis;
 use storybus_protocol::trace_context::{TRACEPARENT, TRACESTATE, TraceContext};
 
@@ -83,6 +84,8 @@ pub struct Request<'a> {
     pub secret_headers: &'a [PushHeader],
     /// Certificates in PEM that replace the authorities of this machine.
     pub trust: Option<&'a str>,
+    /// The source of its bearer token, if the endpoint demands one.
+    pub oauth2: Option<TokenSource<'a>>,
     /// Its body.
     pub body: Bytes,
 }
@@ -101,7 +104,10 @@ impl Webhook {
             ("content-type", Some("application/json".to_owned())),
             ("webhook-id", Some(id)),
             ("webhook-timestamp", Some(timestamp)),
-            ("webhook-signature", Some(signatures.join(" "))),
+            (
+                "webhook-signature",
+                (!keys.is_empty()).then(|| signatures.join(" ")),
+            ),
             ("storybus-redelivery", self.redelivery.clone()),
             (STORY_EPOCH, self.story_epoch.map(|epoch| epoch.to_string())),
             (TRACEPARENT, trace.map(|trace| trace.parent().to_owned())),
@@ -115,6 +121,7 @@ impl Webhook {
             headers: given.collect(),
             secret_headers: &[],
             trust: None,
+            oauth2: None,
             body: self.body.clone(),
         }
     }

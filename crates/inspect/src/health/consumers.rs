@@ -60,13 +60,18 @@ impl Reader {
     }
 
     /// The same without its missing takedowns, which a list reads once for all consumers.
-    async fn queue_health(&self, connection: &Connection) -> Result<Health, Refusal> {
+    pub(super) async fn queue_health(&self, connection: &Connection) -> Result<Health, Refusal> {
         let key = QueueKey {
             workspace: connection.workspace.clone().ok_or_else(Refusal::internal)?,
             consumer: connection.id.clone(),
         };
         let queue = self.queue_status(&key).await?;
-        self.health_with(connection, key, queue).await
+        let mut health = self.health_with(connection, key, queue).await?;
+        let failing = self
+            .failing_notices(None, std::slice::from_ref(connection))
+            .await?;
+        health.findings.extend(failing);
+        Ok(health)
     }
 
     /// The same, for a queue that was just counted.

@@ -48,6 +48,7 @@ fn severity(cause: &Cause) -> Severity {
         | Cause::WaitsForDemo
         | Cause::EndpointAskedToWait { .. }
         | Cause::HoldsArchive
+        | Cause::NoticesFail { .. }
         | Cause::Silent { .. } => Severity::Warning,
         Cause::DeadLetters | Cause::DeadLettersExpired => Severity::Error,
         _ => Severity::Critical,
@@ -130,6 +131,7 @@ fn next_steps(cause: &Cause, facts: Option<&ConsumerFacts<'_>>) -> Vec<Step> {
         Cause::RestoreOpen | Cause::BusHeld => vec![Step::ShowRestore],
         Cause::CertificateExpiring { .. } => vec![Step::RenewCertificate],
         Cause::BackupOverdue { .. } => vec![Step::TakeBackup],
+        Cause::NoticesFail { .. } => vec![Step::CheckNoticeUrl],
     }
 }
 
@@ -220,6 +222,7 @@ fn summary(cause: &Cause, facts: Option<&ConsumerFacts<'_>>) -> String {
             "it has had no backup since {}: look at the job that runs storybus backup",
             last_backup_at.to_rfc3339()
         ),
+        Cause::NoticesFail { error } => format!("its notices do not arrive: {error}"),
         Cause::Unknown => String::new(),
     }
 }

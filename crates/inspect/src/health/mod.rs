@@ -5,6 +5,7 @@ mod diagnose;
 mod evidence;
 mod failing;
 mod finding;
+mod notices;
 mod open_refusals;
 mod outcomes;
 mod pace;
@@ -19,6 +20,8 @@ mod takedowns;
 mod traffic;
 
 pub use evidence::DEPTH_HISTORY;
+pub use notices::{NOTICES_AT_ONCE, send_notices};
+pub(crate) use notices::{NoticeState, Recipient};
 pub(crate) use refused_snapshots::RefusedStoryScope;
 pub use refused_snapshots::{RefusedKill, refused_kills};
 pub use sampler::{ConsumerDeadLetters, HealthAlerts, sample_and_find_alerts, sample_queues};

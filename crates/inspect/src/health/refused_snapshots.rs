@@ -103,6 +103,20 @@ impl Reader {
         Ok(marked)
     }
 
+    /// Each producer's refused endings of the stories that are still live, with the digest of their story.
+    pub(super) async fn refused_endings(
+        &self,
+        workspace: &WorkspaceId,
+    ) -> Result<Vec<([u8; 16], RefusedSnapshot)>, StoreError> {
+        let (open, sampled_until) = self.open_refusals(workspace).await?;
+        let digests = open.digests(true);
+        let checked = self.check_stories(workspace, &open, digests, sampled_until, InFlightHead::Trust);
+        let live = checked.await?.into_iter().filter(|it| it.story.is_some());
+        Ok(Vec::from_iter(live.flat_map(|it| {
+            (it.open.endings.into_iter()).map(move |refused| (it.digest, refused))
+        })))
+    }
+
     /// For each of these stories, the refusal that marks it.
     pub(crate) async fn refused_snapshots(
         &self,

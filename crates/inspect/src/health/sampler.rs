@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures::future::{join, join_all};
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use storybus_core::Bus;
-use storybus_core::domain::connection::{ALARM_AGE, Connection, Role};
+use storybus_core::domain::connection::{ALARM_AGE, Connection, Role, Workspace};
 use storybus_core::domain::delivery::QueueKey;
 use storybus_core::domain::refusal::Refusal;
 use storybus_core::domain::time::Millis;
@@ -77,23 +77,23 @@ pub async fn sample_and_find_alerts(bus: &Bus, time: Duration) -> Result<HealthA
 }
 
 impl Reader {
-    async fn round(&self, time: Duration, visit: ConsumerVisit) -> Result<HealthAlerts, Refusal> {
-        let deadline = self.ports().clock.now().plus(time);
-        let (mut workspaces, mut after) = (Vec::new(), None);
+    /// All workspaces. If a round's time is too short for all, it must not always leave out the same ones.
+    pub(super) async fn shuffled_workspaces(&self) -> Result<Vec<Workspace>, Refusal> {
+        let (bus, mut workspaces, mut after) = (self.host.whole_bus(ViewAccount)?, Vec::new(), None);
         loop {
-            let page = self
-                .host
-                .whole_bus(ViewAccount)?
-                .tenant_list(after.as_deref(), MAX_PAGE)
-                .await?;
-            workspaces.extend(page.entries.into_iter().map(|workspace| workspace.id));
+            let page = bus.tenant_list(after.as_deref(), MAX_PAGE).await?;
+            workspaces.extend(page.entries);
             after = page.next;
             if after.is_none() {
-                break;
+                workspaces.sort_by_cached_key(|_| self.fresh_token().0);
+                return Ok(workspaces);
             }
         }
-        // If the time is too short for all, it must not always be the same ones that are left out.
-        workspaces.sort_by_cached_key(|_| self.fresh_token().0);
+    }
+
+    async fn round(&self, time: Duration, visit: ConsumerVisit) -> Result<HealthAlerts, Refusal> {
+        let deadline = self.ports().clock.now().plus(time);
+        let workspaces = Vec::from_iter(self.shuffled_workspaces().await?.into_iter().map(|it| it.id));
         // Side by side, so that neither can use up the other's time.
         let searched = match visit {
             ConsumerVisit::Sample => &[],

@@ -1,7 +1,7 @@
 //! The findings of whole workspaces, and of the bus itself.
 
 use futures::future::try_join_all;
-use storybus_core::domain::connection::Workspace;
+use storybus_core::domain::connection::{Connection, Workspace};
 use storybus_core::domain::refusal::{Refusal, RefusalKind};
 use storybus_core::ops::admin::{MAX_PAGE, not_a_place};
 use storybus_core::ops::refused_by_store;
@@ -28,7 +28,7 @@ fn read_cursor(text: &str) -> Result<(WorkspaceId, Option<&str>), Refusal> {
     ))
 }
 
-fn of_bus(health: BusHealth) -> impl Iterator<Item = Finding> {
+pub(super) fn of_bus(health: BusHealth) -> impl Iterator<Item = Finding> {
     let certificate = health
         .certificate_expires_at
         .filter(|_| health.certificate_expiring);
@@ -131,34 +131,51 @@ impl Reader {
         Ok(list)
     }
 
+    /// All producers of a workspace.
+    pub(super) async fn producers_of(&self, workspace: &Workspace) -> Result<Vec<Connection>, Refusal> {
+        let (registry, mut producers, mut after) = (self.registry_of(workspace)?, Vec::new(), None);
+        loop {
+            let page = registry.producer_list(after.as_deref(), MAX_PAGE).await?;
+            producers.extend(page.entries);
+            after = page.next;
+            if after.is_none() {
+                return Ok(producers);
+            }
+        }
+    }
+
     /// Examines a workspace's producers, stories and restore.
     async fn survey(
         &self,
         workspace: &Workspace,
         traffic: &Traffic,
     ) -> Result<(WorkspaceHealth, Vec<Finding>), Refusal> {
+        let producers = self.producers_of(workspace).await?;
+        let (health, mut findings) = self.survey_without_kills(workspace, &producers, traffic).await?;
+        let kill = |refused_snapshot| Cause::KillRefused { refused_snapshot };
+        let kills = (self.story_findings(&workspace.id, RefusedStoryScope::Endings, kill)).await?;
+        let first_story = findings.partition_point(|it| matches!(it.subject, Subject::Producer { .. }));
+        findings.splice(first_story..first_story, kills);
+        findings.extend(self.failing_notices(Some(workspace), &producers).await?);
+        Ok((health, findings))
+    }
+
+    /// The same without the refused kills and the failing notices, which a round of notices needs in another form.
+    pub(super) async fn survey_without_kills(
+        &self,
+        workspace: &Workspace,
+        producers: &[Connection],
+        traffic: &Traffic,
+    ) -> Result<(WorkspaceHealth, Vec<Finding>), Refusal> {
         let (id, now) = (&workspace.id, self.ports().clock.now());
         let mut health = traffic.of_workspace(id, now);
-        let mut after = None;
-        let registry = self.registry_of(workspace)?;
-        loop {
-            let page = registry.producer_list(after.as_deref(), MAX_PAGE).await?;
-            health
-                .producers
-                .extend(page.entries.iter().map(|it| traffic.producer_health(it, now)));
-            after = page.next;
-            if after.is_none() {
-                break;
-            }
-        }
+        health.producers = Vec::from_iter(producers.iter().map(|it| traffic.producer_health(it, now)));
         let mut findings = Vec::from_iter(
             health
                 .producers
                 .iter()
                 .filter_map(|it| of_producer(id, it, traffic)),
         );
-        let kill = |refused_snapshot| Cause::KillRefused { refused_snapshot };
-        findings.extend(self.story_findings(id, RefusedStoryScope::Endings, kill).await?);
         let interrupted = |refused_snapshot| Cause::InterruptedAndRefused { refused_snapshot };
         findings.extend(
             self.story_findings(id, RefusedStoryScope::Interrupted, interrupted)

@@ -13,6 +13,7 @@ fn a_released_memo_is_read_whole() {
     for (key, text) in &released_memos() {
         let rewrite = match key.split('/').next().unwrap() {
             "traffic" => rewritten::<Traffic>,
+            "notices" => rewritten::<NoticeState>,
             "depth" => rewritten::<Vec<(i64, u64)>>,
             "restricted-stories" => rewritten::<RestrictedStories>,
             "story-index-5" => rewritten::<StoryIndex>,

@@ -65,6 +65,7 @@ impl World {
         let workspace = Workspace {
             snapshot_days: None,
             enforce_story_owner: false,
+            notices: None,
             restores: Vec::new(),
             restore_records: Vec::new(),
             id: "w-demo".parse().unwrap(),
@@ -79,6 +80,7 @@ impl World {
             message_types: vec!["*".parse().unwrap()],
             role_arn: Some("arn:aws:iam::123456789012:role/desk/newsroom".to_owned()),
             rate: None,
+            notices: None,
         });
         let consumer = Role::Consumer(Consumer::default());
         for (id, role) in [

@@ -1,8 +1,13 @@
 //! Consumers.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
 
 use super::members::{Warning, members, null_is_empty, nullable};
+use super::notices::NoticeSettings;
+use super::secrets::ClientSecret;
 use crate::id::{ConnectionId, WorkspaceId};
 #[cfg(feature = "schema")]
 use crate::schema::{ConsumerId, DisplayName, RoleArn, ShortText, TypePattern, UniqueList};
@@ -53,6 +58,15 @@ pub struct Consumer {
     /// The certificates in PEM that its endpoint is trusted by, instead of the public authorities.
     #[serde(default)]
     pub push_trust: Option<String>,
+    /// How the bus gets the OAuth 2 tokens for its endpoint. The client secret is never shown.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub push_oauth2: Option<PushOAuth2>,
+    /// For admins, a digest of that client secret, which `apply` compares with its file.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub push_oauth2_digest: Option<String>,
+    /// Where its notices go.
+    #[serde(flatten)]
+    pub notices: NoticeSettings,
     /// Whether receives find nothing for now.
     pub paused: bool,
     /// Whether its access is blocked.
@@ -114,6 +128,15 @@ members! {
         /// Certificates in PEM: the endpoint's own, or its authority. No other is trusted then.
         #[schema(length(max = 16_384))]
         push_trust: Option<String> = "nullable",
+        /// OAuth 2 client credentials, with which the bus gets a bearer token for each push.
+        push_oauth2: Option<PushOAuth2Members> = "nullable",
+        /// The address that the bus posts notices to. Its origin alone keeps the stored address.
+        #[schema(length(max = 2000))]
+        notice_url: Option<String> = "nullable",
+        /// The format of the notices: `json`, which Slack and Mattermost take, or `teams`. The default is `json`.
+        notice_format: Option<String> = "nullable",
+        /// A secret that signs the notices: `whsec_` and 24 to 64 bytes in base64. The text `whsec_…` keeps the stored one.
+        notice_secret: Option<String> = "nullable",
         /// Whether receives find nothing while messages wait. Only in a change.
         #[schema(extend("x-create" = "absent"))]
         paused: bool,
@@ -121,4 +144,45 @@ members! {
         #[schema(extend("x-create" = "absent"))]
         disabled: bool,
     }
+}
+
+/// How the bus gets the OAuth 2 tokens for a push endpoint.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct PushOAuth2 {
+    /// The token endpoint. Only admins see its path and query.
+    pub token_url: String,
+    /// The bus's client id at the token endpoint.
+    pub client_id: String,
+    /// The scopes that the bus asks for, separated by spaces.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub scope: Option<String>,
+    /// Further parameters of a request for a token. Only admins see them.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub parameters: BTreeMap<String, String>,
+}
+
+/// The OAuth 2 client credentials for a push endpoint.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(
+    deny_unknown_fields,
+    expecting = "a table with token_url, client_id and client_secret"
+)]
+pub struct PushOAuth2Members {
+    /// The token endpoint. The rules for `push_url` apply to it.
+    #[cfg_attr(feature = "schema", schemars(length(max = 2000)))]
+    pub token_url: String,
+    /// The bus's client id at the token endpoint: 1 to 1,000 characters.
+    pub client_id: String,
+    /// Its secret: 1 to 4,096 characters. Without it, the stored secret stays, unless the host or the
+    /// port of `token_url` or `push_url` changes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub client_secret: Option<ClientSecret>,
+    /// The scopes to ask for, separated by spaces: 1 to 1,000 characters.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub scope: Option<String>,
+    /// At most 10 further parameters, such as `audience`. Each value is a string of 1 to 1,000 characters.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub parameters: Option<Map<String, Value>>,
 }

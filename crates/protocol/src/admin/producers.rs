@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::members::{Warning, members, nullable};
+use super::notices::NoticeSettings;
 use crate::id::{ConnectionId, WorkspaceId};
 #[cfg(feature = "schema")]
 use crate::schema::{DisplayName, ProducerId, RoleArn, ShortText, TypePattern, UniqueList};
@@ -27,6 +28,9 @@ pub struct Producer {
     pub role_arn: Option<String>,
     /// Its rate limit.
     pub rate: Option<Rate>,
+    /// Where its notices go.
+    #[serde(flatten)]
+    pub notices: NoticeSettings,
     /// Whether its access is blocked.
     pub disabled: bool,
     /// When it was made.
@@ -71,6 +75,13 @@ members! {
         role_arn: Option<String> = "nullable",
         /// Its rate limit. The default is none.
         rate: Option<RateMembers> = "nullable",
+        /// The address that the bus posts notices to. Its origin alone keeps the stored address.
+        #[schema(length(max = 2000))]
+        notice_url: Option<String> = "nullable",
+        /// The format of the notices: `json`, which Slack and Mattermost take, or `teams`. The default is `json`.
+        notice_format: Option<String> = "nullable",
+        /// A secret that signs the notices: `whsec_` and 24 to 64 bytes in base64. The text `whsec_…` keeps the stored one.
+        notice_secret: Option<String> = "nullable",
         /// Whether its access is blocked. Only in a change.
         #[schema(extend("x-create" = "absent"))]
         disabled: bool,

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::members::{members, nullable};
+use super::notices::NoticeSettings;
 use crate::id::WorkspaceId;
 #[cfg(feature = "schema")]
 use crate::schema::DisplayName;
@@ -26,6 +27,9 @@ pub struct Tenant {
     /// Whether only a story's owner may publish its snapshots.
     #[serde(default)]
     pub enforce_story_owner: bool,
+    /// Where its notices go.
+    #[serde(flatten)]
+    pub notices: NoticeSettings,
     /// When it was made.
     #[serde(with = "rfc3339")]
     #[cfg_attr(feature = "schema", schemars(with = "Millis"))]
@@ -47,5 +51,12 @@ members! {
         snapshot_days: Option<i64> = "nullable",
         /// Whether only a story's owner may publish its snapshots. The default is `false`.
         enforce_story_owner: Option<bool> = "nullable",
+        /// The address that the bus posts notices to. Its origin alone keeps the stored address.
+        #[schema(length(max = 2000))]
+        notice_url: Option<String> = "nullable",
+        /// The format of the notices: `json`, which Slack and Mattermost take, or `teams`. The default is `json`.
+        notice_format: Option<String> = "nullable",
+        /// A secret that signs the notices: `whsec_` and 24 to 64 bytes in base64. The text `whsec_…` keeps the stored one.
+        notice_secret: Option<String> = "nullable",
     }
 }

@@ -142,6 +142,11 @@ pub enum FindingCause {
         #[cfg_attr(feature = "schema", schemars(with = "Millis"))]
         last_backup_at: Millis,
     },
+    /// The last two notices or more have not reached the subject's `notice_url`.
+    NoticesFail {
+        /// The status of the last answer, or why there was none.
+        error: String,
+    },
     /// A cause that only a newer bus knows.
     #[serde(other)]
     #[cfg_attr(feature = "schema", schemars(skip))]
@@ -178,6 +183,7 @@ impl FindingCause {
             Self::RestoreOpen => "Restore open",
             Self::CertificateExpiring { .. } => "Certificate expiring",
             Self::BackupOverdue { .. } => "Backup overdue",
+            Self::NoticesFail { .. } => "Notices fail",
             Self::Unknown => "Unknown",
         }
     }

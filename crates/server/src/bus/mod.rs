@@ -297,6 +297,7 @@ async fn prepare_after(
         let jobs = jobs::start(bus.clone(), wake, stopping.subscribe());
         tokio::spawn(crate::takedowns::follow(bus.clone(), stopping.subscribe()));
         tokio::spawn(console::sample_queues(bus.clone(), stopping.subscribe()));
+        tokio::spawn(crate::notices::send(bus.clone(), stopping.subscribe()));
         let counts = Counts {
             open: metrics.connections.clone(),
             evicted: metrics.connections_evicted.clone(),

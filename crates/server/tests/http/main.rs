@@ -12,6 +12,7 @@ mod client;
 mod guarantees;
 mod hostile;
 mod limits;
+mod oauth2;
 mod push;
 mod sizes;
 mod stop;

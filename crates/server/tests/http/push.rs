@@ -34,6 +34,7 @@ async fn post(endpoints: &HttpEndpoints, server: &Running, trust: Option<&str>) 
         headers: Vec::new(),
         secret_headers: &[],
         trust,
+        oauth2: None,
         body: "{}".into(),
     };
     endpoints.post(request, Duration::from_secs(60)).await

@@ -4,6 +4,7 @@ mod alerts;
 mod answers;
 mod budget;
 mod delivery;
+mod oauth2;
 mod outages;
 mod settings;
 mod simulation;

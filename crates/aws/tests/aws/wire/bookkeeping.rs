@@ -79,6 +79,7 @@ impl Troubled {
                 headers: Vec::new(),
                 concurrency: None,
                 trust: None,
+                oauth2: None,
             }));
         }
         let registry = Memory::new(self.ports.clock.clone()).stores();

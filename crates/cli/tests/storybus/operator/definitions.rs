@@ -1,5 +1,6 @@
 //! `serve --definitions`, `apply` and `export`.
 
+mod hidden_settings;
 mod property;
 mod restart;
 mod simulation;

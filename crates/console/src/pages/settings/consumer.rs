@@ -6,7 +6,7 @@ use storybus_core::ops::admin::ConsumerMembers;
 use storybus_core::ops::admin::push_settings::trust_in_words;
 use storybus_protocol::skills::Registration;
 
-use super::{Facts, aws_role_fact, aws_role_field, joined};
+use super::{Facts, aws_role_fact, aws_role_field, joined, notices, oauth2};
 use crate::form::{Edits, Field};
 use crate::text;
 use crate::visit::Visit;
@@ -25,6 +25,7 @@ pub(super) fn facts(consumer: &Consumer) -> Facts {
         push,
         self_service,
         registrations,
+        notices: address,
     } = consumer;
     let mut facts = vec![
         ("Message types", joined(&filter.message_types, "All")),
@@ -55,7 +56,9 @@ pub(super) fn facts(consumer: &Consumer) -> Facts {
                 .as_deref()
                 .map(|pem| ("Trusted certificates", trust_in_words(pem))),
         );
+        facts.extend(oauth2::fact(push));
     }
+    facts.extend(notices::fact(address.as_deref()));
     facts.extend(aws_role_fact(reader_role_arn.as_ref()));
     facts
 }
@@ -112,6 +115,8 @@ pub(crate) fn fields(v: &Visit, old: Option<&Consumer>) -> Vec<Field> {
         Field::lines("push_trust", "Trusted certificates of the endpoint", &trust)
             .help("In PEM: the endpoint's own certificate, or its authority. Empty: the public authorities."),
     ];
+    fields.extend(oauth2::fields(push));
+    fields.extend(notices::fields(old.and_then(|old| old.notices.as_deref())));
     if push.is_some() {
         let meaning = "Delete the endpoint's signing secrets, headers and certificates with it";
         let after_endpoint = fields
@@ -160,6 +165,10 @@ pub(crate) fn members(edits: &Edits, old: Option<&Consumer>) -> Result<ConsumerM
         push_concurrency: edits.number("push_concurrency")?,
         push_trust: (edits.list("push_trust"))
             .map(|lines| (!lines.is_empty()).then(|| lines.join("\n") + "\n")),
+        push_oauth2: oauth2::member(edits)?,
+        notice_url: edits.optional("notice_url"),
+        notice_format: edits.optional("notice_format"),
+        notice_secret: edits.optional("notice_secret"),
         paused: None,
         disabled: edits.ticked("disabled"),
     })

@@ -2,6 +2,8 @@
 //! request that the edited fields make.
 
 pub(super) mod consumer;
+pub(super) mod notices;
+mod oauth2;
 pub(super) mod operator;
 pub(super) mod producer;
 

@@ -4,7 +4,7 @@ use storybus_core::domain::connection::Producer;
 use storybus_core::domain::refusal::Refusal;
 use storybus_core::ops::admin::{ProducerMembers, RateMembers};
 
-use super::{Facts, aws_role_fact, aws_role_field, joined};
+use super::{Facts, aws_role_fact, aws_role_field, joined, notices};
 use crate::form::{Edits, Field};
 use crate::visit::Visit;
 
@@ -14,6 +14,7 @@ pub(super) fn facts(producer: &Producer) -> Facts {
         message_types,
         role_arn,
         rate,
+        notices: address,
     } = producer;
     let rate = rate.map(|rate| format!("{} a second, bursts of {}", rate.per_second, rate.burst));
     let mut facts = vec![
@@ -21,6 +22,7 @@ pub(super) fn facts(producer: &Producer) -> Facts {
         ("Message types", joined(message_types, "None")),
         ("Rate limit", joined(rate, "None")),
     ];
+    facts.extend(notices::fact(address.as_deref()));
     facts.extend(aws_role_fact(role_arn.as_ref()));
     facts
 }
@@ -43,6 +45,7 @@ pub(crate) fn fields(v: &Visit, old: Option<&Producer>) -> Vec<Field> {
         Field::number("burst", "Largest burst", own_burst.map(|rate| rate.burst))
             .help("Empty: the publishes of one second."),
     ];
+    fields.extend(notices::fields(old.notices.as_deref()));
     fields.extend(aws_role_field(
         v,
         "role_arn",
@@ -68,6 +71,9 @@ pub(crate) fn members(edits: &Edits) -> Result<ProducerMembers, Refusal> {
         message_types: edits.list("message_types"),
         role_arn: edits.optional("role_arn"),
         rate: (edits.has("per_second") || edits.has("burst")).then_some(rate),
+        notice_url: edits.optional("notice_url"),
+        notice_format: edits.optional("notice_format"),
+        notice_secret: edits.optional("notice_secret"),
         disabled: edits.ticked("disabled"),
     })
 }

@@ -6,6 +6,8 @@ use storybus_protocol::rights::{Action, ControlQueue, ManageBus, ManageWorkspace
 use storybus_protocol::{Violation, admin};
 
 use super::connections::{Issued, Write};
+use super::notice_settings::{self, NoticeMembers};
+use super::oauth2_settings::TOKEN_URL;
 use super::{
     ConsumerMembers, Fixed, Limits, Members, Purpose, Warning, details, limits, push_settings, refuse_faults,
     warnings,
@@ -49,6 +51,10 @@ impl Members for ConsumerMembers {
             push_headers: Some(Vec::new()),
             push_concurrency: Some(None),
             push_trust: Some(None),
+            push_oauth2: Some(None),
+            notice_url: Some(None),
+            notice_format: Some(notice_settings::default_format()),
+            notice_secret: Some(None),
             // A restart must not undo what an operator did during an incident.
             paused: None,
             disabled: None,
@@ -82,11 +88,14 @@ impl Members for ConsumerMembers {
         if let Some(Some(arn)) = &self.reader_role_arn {
             limits::role_arn(&mut faults, "/reader_role_arn", arn);
         }
-        faults.extend(push_fault(self, &Networks::all()));
+        if let Some(Some(url)) = &self.push_url {
+            faults.extend(limits::endpoint("/push_url", url, &Networks::all()));
+        }
         if let Some(registrations) = &self.registrations {
             super::registrations::check(&mut faults, registrations);
         }
         push_settings::check(&mut faults, self, is_new);
+        NoticeMembers::from(self).check(&mut faults, is_new);
         limits::only_in_change(&mut faults, "/paused", self.paused, is_new);
         limits::only_in_change(&mut faults, "/disabled", self.disabled, is_new);
         if is_new {
@@ -103,12 +112,13 @@ impl Members for ConsumerMembers {
             self.reader_role_arn.as_ref(),
             limits,
         ));
-        if let (None, Ok(networks)) = (
-            push_fault(self, &Networks::all()),
-            limits.push_networks.join(",").parse(),
-        ) {
-            faults.extend(push_fault(self, &networks));
+        if let Some(Some(url)) = &self.push_url {
+            faults.extend(limits::endpoint_on("/push_url", url, limits));
         }
+        if let Some(Some(credentials)) = &self.push_oauth2 {
+            faults.extend(limits::endpoint_on(TOKEN_URL, &credentials.token_url, limits));
+        }
+        faults.extend(NoticeMembers::from(self).fault_on(limits));
         faults
     }
 
@@ -119,15 +129,6 @@ impl Members for ConsumerMembers {
             .chain(warnings::of_systems("/sources", self.sources.as_ref()))
             .collect()
     }
-}
-
-fn push_fault(members: &ConsumerMembers, networks: &Networks) -> Option<Violation> {
-    let url = members.push_url.as_ref()?.as_ref()?;
-    let why = match url.ends_with("/…") {
-        true => "has … in place of its path, as lists show it; take the whole URL from `storybus export`",
-        false => networks.endpoint(url).err()?,
-    };
-    Some(limits::fault("/push_url", why))
 }
 
 fn apply(members: &ConsumerMembers, consumer: &mut Consumer) {
@@ -146,6 +147,10 @@ fn apply(members: &ConsumerMembers, consumer: &mut Consumer) {
         push_headers: _,
         push_concurrency: _,
         push_trust: _,
+        push_oauth2: _,
+        notice_url: _,
+        notice_format: _,
+        notice_secret: _,
         paused,
         disabled: _,
     } = members;
@@ -202,7 +207,9 @@ impl TryFrom<Connection> for admin::Consumer {
             push,
             self_service,
             registrations,
+            notices,
         } = consumer;
+        let oauth2 = push.as_ref().and_then(|push| push.oauth2.as_ref());
         let headers = push.iter().flat_map(|push| &push.headers);
         Ok(Self {
             push_headers: headers.clone().map(|header| header.name.clone()).collect(),
@@ -213,6 +220,11 @@ impl TryFrom<Connection> for admin::Consumer {
                 .collect(),
             push_concurrency: push.as_ref().and_then(|push| push.concurrency),
             push_trust: push.as_ref().and_then(|push| push.trust.clone()),
+            push_oauth2: oauth2.map(Into::into),
+            push_oauth2_digest: (oauth2.map(|it| it.client_secret.0.as_str()))
+                .filter(|secret| !secret.is_empty())
+                .map(|secret| PushHeader::digest(client.id.as_str(), secret)),
+            notices: notice_settings::shown(notices.as_deref(), client.id.as_str()),
             client_id: client.id,
             tenant: workspace,
             name: client.name,
@@ -306,6 +318,7 @@ impl<R> WorkspaceHandle<R> {
         let mut consumer = Consumer::default();
         apply(members, &mut consumer);
         bus.set_push(&mut consumer, members, 1)?;
+        NoticeMembers::from(members).apply(&mut consumer.notices, 1)?;
         let name = members.name.clone().unwrap_or_default();
         let issued = bus
             .connection_create(
@@ -369,6 +382,7 @@ impl QueueHandle<ControlQueue> {
                         changed.pause.clone_from(&pause);
                     }
                     bus.set_push(&mut changed, members, connection.version + 1)?;
+                    NoticeMembers::from(members).apply(&mut changed.notices, connection.version + 1)?;
                     // The bus cannot count for a role that reads the queue itself.
                     if changed.push.is_some() || changed.reader_role_arn.is_some() {
                         changed.push_ended_at = None;

@@ -7,6 +7,7 @@ use storybus_protocol::{Source, Violation, rule};
 
 use super::arn::is_role_arn;
 use crate::domain::filter::{Filter, MAX_COMBINATIONS, TypePattern};
+use crate::domain::networks::Networks;
 
 /// The longest name, in characters.
 pub const MAX_NAME: usize = 200;
@@ -136,6 +137,24 @@ pub(super) fn number(
             format!("must be {} to {}", range.start(), range.end()),
         ));
     }
+}
+
+/// A URL that the bus posts to, if it may reach these networks besides the public internet.
+pub(super) fn endpoint(path: &str, url: &str, networks: &Networks) -> Option<Violation> {
+    let why = match (url.ends_with("/…"), path) {
+        (true, "/notice_url") => "has … in place of its path; give the whole address",
+        (true, _) => {
+            "has … in place of its path, as lists show it; take the whole URL from `storybus export`"
+        }
+        (false, _) => networks.endpoint(url).err()?,
+    };
+    Some(fault(path, why))
+}
+
+/// A URL that must be within the networks of this bus. [`endpoint`] reports a malformed one.
+pub(super) fn endpoint_on(path: &str, url: &str, limits: &Limits) -> Option<Violation> {
+    let networks = limits.push_networks.join(",").parse().ok()?;
+    endpoint(path, url, &networks).filter(|_| endpoint(path, url, &Networks::all()).is_none())
 }
 
 /// An IAM role.

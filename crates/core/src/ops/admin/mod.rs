@@ -21,6 +21,8 @@ pub mod consumers;
 mod fixed;
 mod ids;
 pub mod limits;
+pub mod notice_settings;
+pub mod oauth2_settings;
 pub mod operators;
 mod page_builder;
 pub mod producers;
@@ -33,12 +35,14 @@ mod warnings;
 mod workspaces;
 
 use serde_json::{Map, Value};
+use storybus_protocol::admin::HIDDEN_NOTICE_SECRET;
 use storybus_protocol::{Violation, rule};
 
 use super::refused_by_store;
 use crate::bus::Bus;
 use crate::domain::connection::Connection;
 use crate::domain::dead_letter::reason_digest;
+use crate::domain::networks::origin_of;
 use crate::domain::push_header::PushHeader;
 use crate::domain::refusal::{Refusal, RefusalKind};
 use crate::ports::StoreError;
@@ -263,6 +267,20 @@ pub(crate) fn details(members: &impl serde::Serialize) -> Value {
             *line = PushHeader::name_in(line.as_str().unwrap_or_default()).into();
         }
     }
+    if let Some(Value::Object(credentials)) = details.get_mut("push_oauth2") {
+        if let Some(secret) = credentials.get_mut("client_secret") {
+            *secret = "…".into();
+        }
+        if let Some(Value::String(url)) = credentials.get_mut("token_url") {
+            *url = without_key(url);
+        }
+    }
+    if let Some(Value::String(url)) = details.get_mut("notice_url") {
+        *url = origin_of(url);
+    }
+    if let Some(Value::String(secret)) = details.get_mut("notice_secret") {
+        HIDDEN_NOTICE_SECRET.clone_into(secret);
+    }
     if let Some(Value::String(reason)) = details.get_mut("reason") {
         *reason = reason_digest(reason);
     }
@@ -276,7 +294,8 @@ pub(crate) fn details(members: &impl serde::Serialize) -> Value {
 fn previous(mut before: Map<String, Value>, after: &Map<String, Value>) -> Option<Value> {
     const NO_SETTINGS: [&str; 4] = ["client_id", "tenant", "created_at", "push_header_digests"];
     before.retain(|name, value| {
-        !NO_SETTINGS.contains(&name.as_str()) && value != after.get(name).unwrap_or(&Value::Null)
+        let is_setting = !NO_SETTINGS.contains(&name.as_str()) && !name.ends_with("_digest");
+        is_setting && value != after.get(name).unwrap_or(&Value::Null)
     });
     (!before.is_empty()).then(|| details(&before))
 }

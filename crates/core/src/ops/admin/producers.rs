@@ -5,6 +5,7 @@ use storybus_protocol::rights::{ManageBus, ManageWorkspace};
 use storybus_protocol::{Violation, rule};
 
 use super::connections::{Issued, Write};
+use super::notice_settings::{self, NoticeMembers};
 use super::{Fixed, Limits, Members, ProducerMembers, Purpose, Warning, details, limits, warnings};
 use crate::domain::connection::{Connection, Producer, Rate, Role};
 use crate::domain::refusal::{Refusal, RefusalKind};
@@ -18,6 +19,9 @@ impl Members for ProducerMembers {
             message_types: None,
             role_arn: Some(None),
             rate: Some(None),
+            notice_url: Some(None),
+            notice_format: Some(notice_settings::default_format()),
+            notice_secret: Some(None),
             disabled: None,
         }
     }
@@ -46,12 +50,14 @@ impl Members for ProducerMembers {
             );
             limits::number(&mut faults, "/rate/burst", rate.burst, 1..=limits::MAX_RATE);
         }
+        NoticeMembers::from(self).check(&mut faults, is_new);
         limits::only_in_change(&mut faults, "/disabled", self.disabled, is_new);
         faults
     }
 
     fn faults_on(&self, limits: &Limits) -> Vec<Violation> {
-        Vec::from_iter(limits::role_in("/role_arn", self.role_arn.as_ref(), limits))
+        let role = limits::role_in("/role_arn", self.role_arn.as_ref(), limits);
+        Vec::from_iter(role.into_iter().chain(NoticeMembers::from(self).fault_on(limits)))
     }
 
     fn warnings(&self) -> Vec<Warning> {
@@ -68,6 +74,9 @@ fn apply(members: &ProducerMembers, producer: &mut Producer) {
         message_types,
         role_arn,
         rate,
+        notice_url: _,
+        notice_format: _,
+        notice_secret: _,
         disabled: _,
     } = members;
     if let Some(ids) = system_ids {
@@ -99,8 +108,10 @@ impl TryFrom<Connection> for admin::Producer {
             message_types,
             role_arn,
             rate,
+            notices,
         } = producer;
         Ok(Self {
+            notices: notice_settings::shown(notices.as_deref(), client.id.as_str()),
             client_id: client.id,
             tenant: workspace,
             name: client.name,
@@ -173,6 +184,7 @@ impl<R> WorkspaceHandle<R> {
         bus.check_members(members, Purpose::Create)?;
         let mut producer = Producer::default();
         apply(members, &mut producer);
+        NoticeMembers::from(members).apply(&mut producer.notices, 1)?;
         let name = members.name.clone().unwrap_or_default();
         bus.connection_create(
             actor,
@@ -211,6 +223,7 @@ impl ProducerHandle<ManageWorkspace> {
             }
             if let Role::Producer(producer) = &mut connection.role {
                 apply(members, producer);
+                NoticeMembers::from(members).apply(&mut producer.notices, connection.version + 1)?;
             }
             Ok(())
         })

@@ -9,8 +9,10 @@ use storybus_protocol::pem;
 use storybus_protocol::push::PushSecret;
 
 use super::limits::{self, fault};
+use super::oauth2_settings::{self, TOKEN_URL, TWO_AUTHORIZATIONS, is_authorization};
 use crate::bus::Bus;
 use crate::domain::connection::{Consumer, Push};
+use crate::domain::networks::is_same_origin;
 use crate::domain::push_header::{MAX_HEADERS, PushHeader};
 use crate::domain::refusal::Refusal;
 use crate::domain::webhook::SigningKey;
@@ -47,6 +49,12 @@ pub(super) fn check(faults: &mut Vec<Violation>, members: &ConsumerMembers, is_n
     if let Some(Some(pem)) = &members.push_trust {
         faults.extend(trust_fault(pem).map(|why| fault("/push_trust", why)));
     }
+    if let Some(Some(credentials)) = &members.push_oauth2 {
+        oauth2_settings::check(faults, credentials);
+        if names.iter().any(|name| is_authorization(name)) {
+            faults.push(fault("/push_headers", TWO_AUTHORIZATIONS));
+        }
+    }
     if members.push_url == Some(None) || (is_new && members.push_url.is_none()) {
         faults.extend(first_setting(members).map(|path| fault(path, NEEDS_URL)));
     }
@@ -67,6 +75,7 @@ fn first_setting(members: &ConsumerMembers) -> Option<&'static str> {
             matches!(members.push_concurrency, Some(Some(_))),
         ),
         ("/push_trust", matches!(members.push_trust, Some(Some(_)))),
+        (TOKEN_URL, matches!(members.push_oauth2, Some(Some(_)))),
     ];
     given
         .into_iter()
@@ -128,13 +137,6 @@ fn headers(lines: &[String], stored: &[PushHeader]) -> Result<Vec<PushHeader>, R
     lines.iter().enumerate().map(header).collect()
 }
 
-/// Whether two URLs have the same scheme, host and port.
-#[must_use]
-pub fn is_same_origin(one: &str, other: &str) -> bool {
-    let origin = |url| url::Url::parse(url).map(|url| url.origin()).ok();
-    origin(one) == origin(other)
-}
-
 impl Bus {
     pub(super) fn push_secret_make(&self) -> Result<PushSecret, Refusal> {
         let mut key = [0; 32];
@@ -170,6 +172,7 @@ impl Bus {
                 headers: Vec::new(),
                 concurrency: None,
                 trust: None,
+                oauth2: None,
             },
         };
         // Otherwise an admin could read the values, by pointing the endpoint at a server of their own.
@@ -191,6 +194,8 @@ impl Bus {
         if let Some(trust) = &members.push_trust {
             push.trust.clone_from(trust);
         }
+        let given = members.push_oauth2.as_ref().map(Option::as_ref);
+        push.oauth2 = oauth2_settings::changed(given, &before, &push)?;
         if push != before || members.paused == Some(false) {
             push.revision = version;
         }

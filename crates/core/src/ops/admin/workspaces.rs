@@ -6,8 +6,9 @@ use storybus_protocol::id::WorkspaceId;
 use storybus_protocol::rights::{ManageBus, ManageWorkspace, ViewAccount};
 use storybus_protocol::{Violation, rule};
 
+use super::notice_settings::{self, NoticeMembers};
 use super::{
-    Fixed, MAX_ATTEMPTS, Members, Page, Purpose, TenantMembers, after, details, limits, members_of,
+    Fixed, Limits, MAX_ATTEMPTS, Members, Page, Purpose, TenantMembers, after, details, limits, members_of,
     overtaken, previous, refused_by_registry, tenant_not_found,
 };
 use crate::bus::Bus;
@@ -27,6 +28,9 @@ impl Members for TenantMembers {
             strict_message_types: Some(Some(false)),
             snapshot_days: Some(None),
             enforce_story_owner: Some(Some(false)),
+            notice_url: Some(None),
+            notice_format: Some(notice_settings::default_format()),
+            notice_secret: Some(None),
         }
     }
 
@@ -36,7 +40,12 @@ impl Members for TenantMembers {
         if let Some(Some(days)) = self.snapshot_days {
             limits::number(&mut faults, "/snapshot_days", days, 1..=MAX_SNAPSHOT_DAYS);
         }
+        NoticeMembers::from(self).check(&mut faults, purpose == Purpose::Create);
         faults
+    }
+
+    fn faults_on(&self, limits: &Limits) -> Vec<Violation> {
+        Vec::from_iter(NoticeMembers::from(self).fault_on(limits))
     }
 }
 
@@ -46,6 +55,9 @@ fn apply(members: &TenantMembers, workspace: &mut Workspace) {
         strict_message_types,
         snapshot_days,
         enforce_story_owner,
+        notice_url: _,
+        notice_format: _,
+        notice_secret: _,
     } = members;
     if let Some(name) = name {
         workspace.name.clone_from(name);
@@ -64,6 +76,7 @@ fn apply(members: &TenantMembers, workspace: &mut Workspace) {
 impl From<Workspace> for Tenant {
     fn from(workspace: Workspace) -> Self {
         Self {
+            notices: notice_settings::shown(workspace.notices.as_deref(), workspace.id.as_str()),
             tenant: workspace.id,
             name: workspace.name,
             strict_message_types: workspace.strict_message_types,
@@ -168,12 +181,14 @@ impl BusHandle<ManageBus> {
                 strict_message_types: false,
                 snapshot_days: None,
                 enforce_story_owner: false,
+                notices: None,
                 restores: restores.clone(),
                 restore_records: restore_records.clone(),
                 created_at: bus.ports.clock.now(),
                 version: 1,
             };
             apply(members, &mut workspace);
+            NoticeMembers::from(members).apply(&mut workspace.notices, 1)?;
             let entry = bus.audit_entry(
                 actor,
                 "tenant.create",
@@ -225,6 +240,7 @@ impl WorkspaceHandle<ManageWorkspace> {
             actor.check_version(read.version)?;
             let mut changed = read.clone();
             apply(members, &mut changed);
+            NoticeMembers::from(members).apply(&mut changed.notices, read.version + 1)?;
             if changed == read {
                 return Ok(read);
             }

@@ -66,8 +66,9 @@ impl Bus {
             .await
     }
 
-    /// Version 4 of RFC 9562.
-    pub(crate) fn random_uuid(&self) -> [u8; 16] {
+    /// A UUID of version 4 of RFC 9562.
+    #[must_use]
+    pub fn random_uuid(&self) -> [u8; 16] {
         uuid::Builder::from_random_bytes(self.fresh_token().0)
             .into_uuid()
             .into_bytes()

@@ -2,11 +2,15 @@
 
 use std::time::Duration;
 
+use storybus_protocol::id::ConnectionId;
+
 use crate::domain::connection::{Connection, Push, Role};
+use crate::domain::push_oauth2::TokenSource;
 use crate::domain::time::Millis;
 use crate::domain::webhook::{LONGEST_TIMEOUT, Request, SigningKey, Webhook};
 
 pub(super) struct Target {
+    consumer: ConnectionId,
     pub(super) push: Push,
     pub(super) max_rejections: u32,
     /// How long the endpoint has for its answer.
@@ -22,6 +26,7 @@ impl Target {
             return None;
         };
         Some(Self {
+            consumer: client.id,
             push: *consumer.push?,
             max_rejections: consumer.max_receives,
             timeout: Duration::from_secs(consumer.visibility_seconds.into()).min(LONGEST_TIMEOUT),
@@ -37,6 +42,11 @@ impl Target {
         Request {
             secret_headers: &self.push.headers,
             trust: self.push.trust.as_deref(),
+            oauth2: self.push.oauth2.as_ref().map(|credentials| TokenSource {
+                consumer: self.consumer.as_str(),
+                revision: self.push.revision,
+                credentials,
+            }),
             ..webhook.signed(&self.push.url, &keys, now)
         }
     }

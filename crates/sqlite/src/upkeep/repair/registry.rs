@@ -144,6 +144,7 @@ fn restore_workspaces(tx: &Tx<'_>, losses: &mut Vec<String>) -> Result<(), Failu
             strict_message_types: false,
             snapshot_days: Some(KEPT_DAYS),
             enforce_story_owner: false,
+            notices: None,
             restores: Vec::new(),
             restore_records: Vec::new(),
             created_at: Millis(0),

@@ -50,6 +50,7 @@ pub fn workspace(id: &str, now: Millis) -> Workspace {
         strict_message_types: false,
         snapshot_days: None,
         enforce_story_owner: false,
+        notices: None,
         restores: Vec::new(),
         restore_records: Vec::new(),
         created_at: now,
@@ -83,6 +84,7 @@ pub fn producer(id: &str, workspace: &WorkspaceId, system_ids: &[&str], now: Mil
         message_types: vec![TypePattern::Any],
         role_arn: None,
         rate: None,
+        notices: None,
     });
     connection(id, Some(workspace), role, now)
 }

@@ -8,11 +8,14 @@ use storybus_core::ops::admin::{
 use storybus_core::ports::Random as _;
 use storybus_testkit::SeededRandom;
 
+use super::hidden_settings::SIGNING_SECRET;
 use super::{done, json, save, serve};
 use crate::bus::{Bus, Home};
 
 const SEEDS: u64 = 2;
 const FILES: usize = 3;
+/// The bus posts nothing to the addresses of these files.
+const NO_POSTS: [&str; 3] = ["--no-push", "--push-allow", "127.0.0.1"];
 
 #[derive(Debug, Clone, Copy, PartialEq)]
 enum Way {
@@ -32,6 +35,17 @@ impl Generator {
 
     /// An entry with one of the values for each setting. `null` leaves it out.
     fn entry<M: Members>(&self, id: &str, values: &Value) -> Value {
+        let mut values = values.clone();
+        if !id.starts_with('o') {
+            values["notice_url"] = json!([
+                null,
+                "https://127.0.0.1:1/one",
+                "https://127.0.0.1:1/two",
+                "https://127.0.0.1:2/one"
+            ]);
+            values["notice_format"] = json!([null, "json", "teams"]);
+            values["notice_secret"] = json!([null, SIGNING_SECRET, SIGNING_SECRET.replace('M', "N")]);
+        }
         for setting in members_of(&M::defaults()).keys() {
             assert!(
                 values[setting].is_array(),
@@ -46,6 +60,9 @@ impl Generator {
         };
         let mut entry: Map<_, _> = values.as_object().unwrap().iter().map(pick).collect();
         entry.retain(|_, value| !value.is_null());
+        if !entry.contains_key("notice_url") {
+            entry.retain(|name, _| !name.starts_with("notice_"));
+        }
         entry.insert("name".into(), format!("{id} \"é\"").into());
         if self.1 != Way::Apply && id.ends_with('1') {
             entry.insert("id".into(), id.into());
@@ -69,6 +86,11 @@ impl Generator {
         let consumers = ["c0", "c1"].map(|id| {
             let mut consumer = self.entry::<ConsumerMembers>(id, &json!({
                 "push_headers": [null, ["A: 1"], ["A: 2", "B: 1"]], "push_concurrency": [null, 3],
+                "push_oauth2": [
+                    null, {"token_url": "https://a.example/token", "client_id": "bus", "client_secret": "one"},
+                    {"token_url": "https://a.example/token", "client_id": "bus", "client_secret": "two", "parameters": {}},
+                    {"token_url": "https://c.example/", "client_id": "bus", "client_secret": "one", "scope": "s", "parameters": {"a": "b"}},
+                ],
                 "push_trust": [null, include_str!("../../sender/tls/ca.pem")],
                 "message_types": [null, ["story.*"]], "topic_prefixes": [null, ["som.story.", "som.link."]], "sources": [null, [], ["s0"]],
                 "max_receives": [null, 5, 9], "visibility_seconds": [null, 1], "reader_role_arn": [null, role(7)],
@@ -118,7 +140,11 @@ impl Subject {
         if way != Way::Start {
             subject.bus = Some(serve(
                 &subject.home,
-                &["--allow-fixed-secrets"][..usize::from(way != Way::Apply)],
+                &[
+                    &NO_POSTS,
+                    &["--allow-fixed-secrets"][..usize::from(way != Way::Apply)],
+                ]
+                .concat(),
             ));
         }
         subject.apply(file);
@@ -133,7 +159,7 @@ impl Subject {
         self.bus.take().map(Bus::stop);
         self.bus = Some(serve(
             &self.home,
-            &["--allow-fixed-secrets", "--definitions", &path],
+            &[NO_POSTS, ["--allow-fixed-secrets", "--definitions", &path]].concat(),
         ));
         None
     }
@@ -200,8 +226,26 @@ fn holds(way: Way) {
             done(&subject.home, &["export"]),
             done(&subject.home, &["export", "--ids"]),
         );
-        // An export has the names of push headers, and not their values.
-        let with_values = |file: &str| file.replace(r#""A""#, r#""A: 1""#).replace(r#""B""#, r#""B: 1""#);
+        assert_eq!(
+            json(
+                &subject.home,
+                &["apply", &save(&subject.home, &plain), "--dry-run"]
+            )["changed"],
+            0,
+            "{plain}"
+        );
+        // An export has no secrets.
+        let with_values = |file: &str| {
+            let secrets = [
+                (r#""A""#, r#""A: 1""#),
+                (r#""B""#, r#""B: 1""#),
+                (r#"127.0.0.1:1""#, r#"127.0.0.1:1/one""#),
+                (r#"127.0.0.1:2""#, r#"127.0.0.1:2/one""#),
+                ("whsec_…", SIGNING_SECRET),
+                ("client_id =", "client_secret = 'one'\nclient_id ="),
+            ];
+            (secrets.iter()).fold(file.to_owned(), |file, (shown, whole)| file.replace(shown, whole))
+        };
         let with_ids = with_values(&with_ids);
         let copy = match (seed % 2, way) {
             (0, _) => Subject::with(way, &with_values(&plain)),
