@@ -98,7 +98,7 @@ fn an_address_that_fails_twice_is_a_finding_until_it_takes_the_notice() {
         desk.world.reject_all(&desk.room, "no");
         desk.pass(1);
         assert_eq!(desk.findings("notices_fail").len(), 0);
-        desk.pass(6);
+        desk.pass(7);
         let findings = desk.findings("notices_fail");
         assert_eq!(
             (findings.len(), &findings[0]["subject"]["kind"]),
@@ -174,7 +174,7 @@ fn a_copy_of_a_bus_posts_nothing() {
     hold(&desk.world, &desk.room.tenant);
     desk.pass(1);
     assert_eq!(desk.chats.changes("consumer"), NONE);
-    resume(&desk.world).is_ok();
+    assert_eq!(resume(&desk.world).status, 204);
     desk.pass(1);
     assert_eq!(desk.chats.changes("consumer"), [""]);
 }
