@@ -18,6 +18,7 @@
   takedowns   a kill that a consumer cannot get comes blank, and a lost one moves the alarm
   notices     the sweep posts signed notices, and an address that fails becomes a warning
   oauth2      pushes have tokens, and a failing token endpoint makes no dead letter
+  backlog     a relay's backlog arrives once, in order, and with its trace contexts
   health      refusals, slow consumers, dead letters and failing pushes reach `status` and alarms;
               the commands that alarms name bring a missed kill to its consumer; needs jq
   reader      disabling a consumer denies its role, even if that role's own policy allows a receive
@@ -52,6 +53,7 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 
 from . import (
+    backlog,
     catch_up,
     denied,
     deployment,
@@ -80,7 +82,7 @@ from .stack import Stack, local
 
 DRILLS = ["first-day", "deployment", "rehearsal", "denied", "restore", "restores", "held"]
 DRILLS += ["plain"]
-DRILLS += ["takedowns", "notices", "oauth2"]
+DRILLS += ["takedowns", "notices", "oauth2", "backlog"]
 DRILLS += ["replay", "recursion", "push", "catch-up", "health", "reader", "stages", "stage-stack"]
 DRILLS += ["late-retry", "retention", "teardown"]
 ON_REQUEST = ["upgrade", "terraform", "cdk"]
@@ -144,6 +146,7 @@ def main() -> None:
         "takedowns": lambda stack: takedowns.run(stack, options.long),
         "notices": vendors.notices,
         "oauth2": vendors.oauth2,
+        "backlog": backlog.run,
         "health": lambda stack: health.run(stack, options.long),
         "reader": reader.run,
         "stages": stages.run,

@@ -102,15 +102,19 @@ class Workspace:
         return envelopes
 
     def drain(self, consumer: Client) -> list[Json]:
-        """Receives and acknowledges until the queue is empty. Returns the envelopes."""
+        """The envelopes of `receive_all`."""
+        return [message["envelope"] for message in self.receive_all(consumer)]
+
+    def receive_all(self, consumer: Client) -> list[Json]:
+        """Receives and acknowledges until the queue is empty."""
         path = f"tenants/{self.id}/consumers/{consumer.id}"
-        envelopes: list[Json] = []
+        received: list[Json] = []
         while True:
             query = f"max=10&wait=0&visibility=600&attempt={uuid.uuid4()}"
             messages = consumer.call(f"{path}/messages?{query}")["messages"]
             if not messages:
-                return envelopes
-            envelopes += [message["envelope"] for message in messages]
+                return received
+            received += messages
             handles = [message["receipt_handle"] for message in messages]
             consumer.call(f"{path}/ack", {"receipt_handles": handles})
 
