@@ -195,6 +195,7 @@ fn list(
     }
     table.print(match (mark, search) {
         (_, Some(_)) => "no story matches",
+        (Some(_), None) if all.next.is_some() => "no story with this mark was found so far",
         (Some(_), None) => "no story has this mark",
         (None, None) => "no stories yet",
     })?;
