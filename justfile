@@ -232,7 +232,7 @@ bench-table ROWS="1000000":
     bench/table.py target/dist/storybus {{ ROWS }}
 
 # The relay's rate for saves next to that for ready messages, and a kill behind 200 saves; needs PostgreSQL
-bench-saves ROWS="10000":
+bench-save-table ROWS="10000":
     cargo build --profile dist -p storybus-cli --no-default-features
     bench/saves.py target/dist/storybus {{ ROWS }}
 
