@@ -78,7 +78,7 @@ fn label(name: &str, id: &str) -> String {
 /// A producer, consumer or operator.
 pub(super) enum Client {
     Producer(Producer),
-    Consumer(Consumer),
+    Consumer(Box<Consumer>),
     Operator(Operator),
 }
 
@@ -245,7 +245,7 @@ impl Api {
         let of_kind = |kind| match kind {
             ConnectionKind::Operator => self.visible_operators(text).map(Option::unwrap_or_default),
             ConnectionKind::Producer => self.matching(text, Client::Producer),
-            ConnectionKind::Consumer => self.matching(text, Client::Consumer),
+            ConnectionKind::Consumer => self.matching(text, |it| Client::Consumer(Box::new(it))),
         };
         // A name such as `paul` has the form of a producer's id, and its operator needs no workspace.
         if let Ok(id) = text.parse::<ConnectionId>()
