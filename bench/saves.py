@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Compares the relay's rate for saves with that for ready messages, on Linux.
+"""Compares the relay's rates for ready messages, those with a trace, and saves, on Linux.
 
     bench/saves.py PROGRAM [ROWS]
 
@@ -50,14 +50,16 @@ def save(story: str, number: int, story_type: str = "PLANNED") -> str:
     return f"INSERT INTO storybus_saves (story_id, originating_system, payload) VALUES ({values});"
 
 
-def message(story: str, number: int) -> str:
+def message(story: str, number: int, is_traced: bool) -> str:
     key = str(uuid.uuid4())
     envelope = {"som_version": "1.0.0", "message_id": key, "correlation_id": story}
     envelope |= {"message_type": "story.context", "timestamp": TIME, "topic": "som.story.context"}
     payload = state(story, number) | {"sequence_number": number, "updated_at": TIME}
     text = json.dumps({**envelope, "originating_system": SYSTEM, "payload": payload})
-    values = f"'bus', '{key}', '{story}', '{text}'"
-    return f"INSERT INTO sender_log (target, key, order_group, payload) VALUES ({values});"
+    parent = f"'00-{uuid.uuid4().hex}-00f067aa0ba902b7-01'" if is_traced else "NULL"
+    columns = "target, key, order_group, payload, traceparent"
+    values = f"'bus', '{key}', '{story}', '{text}', {parent}"
+    return f"INSERT INTO sender_log ({columns}) VALUES ({values});"
 
 
 def drain(folder: str, outbox: str, address: str, inserts: Iterator[str]) -> tuple[float, float]:
@@ -81,14 +83,15 @@ def drain(folder: str, outbox: str, address: str, inserts: Iterator[str]) -> tup
 
 def compare(name: str, folder: str, outbox: str, address: str) -> None:
     subprocess.check_output([PROGRAM, "outbox", "migrate", f"--outbox={outbox}"])
-    messages, _ = drain(
-        folder, outbox, address, (message(str(uuid.uuid4()), 1) for _ in range(ROWS))
-    )
+    rates = []
+    for is_traced in False, True:
+        messages = (message(str(uuid.uuid4()), 1, is_traced) for _ in range(ROWS))
+        rates.append(f"{ROWS / drain(folder, outbox, address, messages)[0]:,.0f}")
     saves, mib = drain(folder, outbox, address, (save(str(uuid.uuid4()), 1) for _ in range(ROWS)))
     story = str(uuid.uuid4())
     edits = (save(story, it, "KILLED" if it == 200 else "PLANNED") for it in range(201))
     kill, _ = drain(folder, outbox, address, edits)
-    figures = f"{ROWS / messages:,.0f} | {ROWS / saves:,.0f} | {mib:.0f} | {kill:.1f}"
+    figures = f"{' | '.join(rates)} | {ROWS / saves:,.0f} | {mib:.0f} | {kill:.1f}"
     print(f"| {name} | {figures} |", flush=True)
 
 
@@ -98,8 +101,9 @@ def main() -> None:
         serving(PROGRAM, Path(folder), "--demo", "--log=error"),
         postgres(syncs=True) as server,
     ):
-        print("| outbox | messages a second | saves a second | MiB | a kill behind 200 saves, s |")
-        print("|---" * 5 + "|")
+        rates = "messages a second | with a trace | saves a second"
+        print(f"| outbox | {rates} | MiB | a kill behind 200 saves, s |")
+        print("|---" * 6 + "|")
         file, database = f"{folder}/outbox.db", f"{server}/postgres"
         compare("SQLite", folder, file, file)
         compare("PostgreSQL", folder, database, database)
