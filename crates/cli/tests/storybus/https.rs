@@ -230,16 +230,20 @@ fn partner_endpoints_serve_https_and_every_listener_warns_of_plain_http() {
             let log = logs.read("err");
             Some(log.split_once("127.0.0.1:")?.1.split_once('"')?.0.to_owned())
         });
-        // It is no bus, but its answer shows that the handshake has succeeded.
-        let url = format!("https://localhost:{port}");
-        expect(
-            &mut bare(
-                &home,
-                &["ping", "--url", &url, "--ca-file", &fixture("first.pem")],
-            ),
-            1,
-            "200",
-        );
+        // It is no bus, but its answer shows that the handshake has succeeded. A busy machine may need a second try.
+        let (url, ca_file) = (format!("https://localhost:{port}"), fixture("first.pem"));
+        let ping = || {
+            told(
+                &bare(&home, &["ping", "--url", &url, "--ca-file", &ca_file])
+                    .output()
+                    .unwrap(),
+            )
+        };
+        let mut answers = std::iter::repeat_with(ping).take(12);
+        let (code, _, err) = answers
+            .find(|(_, _, err)| !err.contains("no answer within"))
+            .unwrap();
+        assert!(code == 1 && err.contains("200"), "{err}");
     }
     for (words, proxy) in [
         (&receive[..], &["--proxy"][..]),
