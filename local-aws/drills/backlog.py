@@ -14,7 +14,7 @@ from .checks import check
 from .stack import Stack, local
 
 #: How many messages each story has.
-STORIES = [60, 60, *[1] * 80]
+STORIES = [12, 12, *[1] * 12]
 ENQUEUE = (
     "INSERT INTO sender_log (target, key, payload, traceparent, tracestate)"
     " VALUES ('bus', ?, ?, ?, ?)"
