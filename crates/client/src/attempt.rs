@@ -7,7 +7,7 @@ use storybus_protocol::rule;
 use storybus_protocol::trace_context::TraceContext;
 
 use crate::answer::{About, Answer, Left, Outcome, Retry};
-use crate::connection::{Call, Traces};
+use crate::connection::{Call, RequestTraces};
 use crate::http::{Reply, Sending, seconds, within};
 use crate::producer::Producer;
 use crate::resend::{KnownRestore, PublishAttempt};
@@ -46,7 +46,7 @@ impl Producer {
             sending.begins();
             let call = Call::publish(envelope, message_id)
                 .known_restore(restore)
-                .traces(Traces::OfMessage(trace));
+                .traces(RequestTraces::OfMessage(trace));
             match self.0.send(&call, &token, MAX_ANSWER).await {
                 Ok(reply) => attempt_of(self, &reply, message_id, &token, restore),
                 Err(no_reply) => no_reply.answer().into(),

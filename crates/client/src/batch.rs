@@ -10,7 +10,7 @@ use storybus_protocol::trace_context::{TraceContext, fitting_in_batch};
 
 use crate::answer::{About, Answer, Left, Outcome, Retry};
 use crate::attempt::{answer_of, attempt_of, too_slow};
-use crate::connection::{Call, Failed, MAX_ANSWER, Traces};
+use crate::connection::{Call, Failed, MAX_ANSWER, RequestTraces};
 use crate::error::Error;
 use crate::http::{Reply, within};
 use crate::producer::{Producer, Published, message_id_of, published};
@@ -231,7 +231,7 @@ impl Producer {
         let call = Call::publish_batch(&body)
             .known_restore(restore)
             .story_epochs(&epochs)
-            .traces(Traces::OfLines(&traces));
+            .traces(RequestTraces::OfLines(&traces));
         let (answers, may_have_arrived) = match self.0.call(&call.work(WORK)).await {
             Ok(reply) => (replies(&reply, lines.len()), true),
             Err(failed) if failed.temporary || failed.has(rule::BUS_RESTORED) => return Err(failed),
@@ -275,7 +275,7 @@ impl Producer {
         let traces = Vec::from_iter(messages.iter().map(|line| line.trace));
         let call = Call::publish_batch(&body)
             .known_restore(restore)
-            .traces(Traces::OfLines(&traces));
+            .traces(RequestTraces::OfLines(&traces));
         let reply = match within(
             self.0.http.clock(),
             timeout,

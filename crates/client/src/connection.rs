@@ -16,7 +16,7 @@ use storybus_protocol::rule;
 use storybus_protocol::trace_context::{BATCH_HEADER, TRACEPARENT, TRACESTATE, batch_header};
 
 use self::call::Below;
-pub(crate) use self::call::{Call, Traces};
+pub(crate) use self::call::{Call, RequestTraces};
 pub(crate) use self::failure::Failed;
 pub use self::retries::Retrying;
 pub(crate) use self::settings::settings;
@@ -223,14 +223,14 @@ impl Connection {
             request = request.header(STORY_EPOCHS, epochs.join(","));
         }
         match call.traces {
-            Traces::OfMessage(None) => {}
-            Traces::OfMessage(Some(trace)) => {
+            RequestTraces::OfMessage(None) => {}
+            RequestTraces::OfMessage(Some(trace)) => {
                 request = request.header(TRACEPARENT, trace.parent());
                 if let Some(state) = trace.state() {
                     request = request.header(TRACESTATE, state);
                 }
             }
-            Traces::OfLines(traces) => {
+            RequestTraces::OfLines(traces) => {
                 if let Some(header) = batch_header(traces) {
                     request = request.header(BATCH_HEADER, header);
                 }

@@ -38,7 +38,7 @@ pub struct TokenRequest {
 
 /// A bearer token.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Token {
+pub struct OAuth2Token {
     /// Its text.
     pub value: Secret,
     /// When it was asked for, by [`Clock::elapsed`].
@@ -120,7 +120,7 @@ enum ClientAuthentication {
 #[derive(Debug, Default)]
 struct TokenCache {
     /// The latest result, and until when it is used.
-    result: Option<(Result<Token, TokenError>, Duration)>,
+    result: Option<(Result<OAuth2Token, TokenError>, Duration)>,
     /// The form of authentication that the server has accepted before.
     authentication: Option<ClientAuthentication>,
 }
@@ -156,7 +156,7 @@ impl OAuth2Client {
     pub async fn token(
         &self,
         prepare: impl FnOnce() -> Result<(Http, Secret), String>,
-    ) -> Result<Token, TokenError> {
+    ) -> Result<OAuth2Token, TokenError> {
         let mut cache = self.cache.lock().await;
         let requested_at = self.clock.elapsed();
         if let Some((result, until)) = &cache.result
@@ -170,7 +170,7 @@ impl OAuth2Client {
         };
         let (result, until) = match answer {
             Ok((value, life)) => (
-                Ok(Token { value, requested_at }),
+                Ok(OAuth2Token { value, requested_at }),
                 requested_at.saturating_add(life - life / 10),
             ),
             Err(error) => {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use serde::Deserialize;
 use storybus_protocol::id::MessageId;
 
-use crate::connection::{Call, Connection, Failed, Traces, settings};
+use crate::connection::{Call, Connection, Failed, RequestTraces, settings};
 use crate::error::Error;
 use crate::http::Reply;
 use crate::resend::{KnownRestore, ResentMessage};
@@ -102,7 +102,7 @@ impl Producer {
         let call = Call::publish(message.envelope, id.as_deref())
             .known_restore(restore)
             .story_epochs(message.story_epoch.as_slice())
-            .traces(Traces::OfMessage(message.trace));
+            .traces(RequestTraces::OfMessage(message.trace));
         self.until_answered(&call, id.as_deref(), false).await
     }
 

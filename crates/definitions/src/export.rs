@@ -63,7 +63,9 @@ pub fn export(all: &[Existing], format: Format, ids: bool) -> anyhow::Result<Exp
         url.is_some_and(|url| without_key(url).ends_with('…'))
     };
     if all.iter().any(has_key) {
-        warnings.push("the file has whole push URLs; if one has a key, keep the file secret".to_owned());
+        warnings.push(
+            "the file has whole push URLs and token URLs; if one has a key, keep the file secret".to_owned(),
+        );
     }
     if all
         .iter()

@@ -13,7 +13,7 @@ use storybus_core::ports::Memo;
 use storybus_core::ports::activity::ACTIVITY_RETENTION;
 use storybus_protocol::id::{ConnectionId, WorkspaceId};
 
-use crate::health::{NoticeState, Recipient, Traffic};
+use crate::health::{NoticeRecipient, NoticeState, Traffic};
 use crate::history::{RestrictedStories, StoryIndex};
 use crate::reader::Reader;
 
@@ -32,7 +32,7 @@ impl Reader {
 
     /// The notices that an address has got. Without it, the address gets a first notice again, with each open
     /// finding as a new one. The key has the time of creation, because a fixed id can be used again.
-    pub(crate) fn notices_memo(recipient: &Recipient) -> Memo<NoticeState> {
+    pub(crate) fn notices_memo(recipient: &NoticeRecipient) -> Memo<NoticeState> {
         let (owner, Millis(created_at)) = (recipient.subject.id(), recipient.created_at);
         let revision = recipient.address.revision;
         Memo::new(

@@ -9,6 +9,9 @@ use crate::id::{CorrelationId, MessageId, SecretId};
 use crate::newer::{StandIn, or_stand_in};
 use crate::time::{Millis, rfc3339};
 
+/// The beginning of the error of an attempt for which the bus has got no token.
+pub const NO_OAUTH2_TOKEN: &str = "not sent, because there is no OAuth 2 token";
+
 /// A secret that signs a consumer's webhooks.
 ///
 /// The engines store it in this form, too.

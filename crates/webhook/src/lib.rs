@@ -11,13 +11,14 @@ use async_trait::async_trait;
 use http::{HeaderMap, HeaderName, HeaderValue};
 use storybus_client::Secret;
 use storybus_client::http::{Authorities, Http, NoReply, NoReplyKind, Options, Url, within};
-use storybus_client::oauth2::{Token, TokenError};
+use storybus_client::oauth2::{OAuth2Token, TokenError};
 use storybus_client::ports::{Clock, SystemClock};
 use storybus_core::domain::networks::{NOT_HTTPS, NOT_PUBLIC, Networks};
 use storybus_core::domain::push_header::{LONGEST_VALUE, PushHeader};
 use storybus_core::domain::push_oauth2::TokenSource;
 use storybus_core::domain::webhook::{ANSWER_KEPT, Reply, Request};
 use storybus_core::ports::Endpoints;
+use storybus_protocol::push::NO_OAUTH2_TOKEN;
 
 use self::pool::{Peer, Pool};
 pub use self::resolver::Resolver;
@@ -136,10 +137,10 @@ impl HttpEndpoints {
         url: &Url,
         webhook: &Request<'_>,
         source: TokenSource<'_>,
-        refused: Option<&Token>,
+        refused: Option<&OAuth2Token>,
         timeout: Duration,
-    ) -> Result<Token, String> {
-        let no_token = |why: &str| format!("not sent, because there is no OAuth 2 token: {why}");
+    ) -> Result<OAuth2Token, String> {
+        let no_token = |why: &str| format!("{NO_OAUTH2_TOKEN}: {why}");
         let token_url = self.networks.endpoint(&source.credentials.token_url);
         let token_url = token_url.map_err(|why| no_token(&format!("token_url: {why}")))?;
         let is_on_endpoint = token_url.origin() == url.origin();
@@ -168,7 +169,9 @@ impl HttpEndpoints {
                 format!("token_url: {}", in_words(failed, trust_setting))
             }
             Some(Err(error)) if error.is_temporary() => error.to_string(),
-            Some(Err(error)) => format!("{error}; check the consumer's push_oauth2"),
+            Some(Err(error)) => {
+                format!("{error}; correct the consumer's push_oauth2, as with --push-oauth2-file")
+            }
         };
         Err(no_token(&why))
     }
@@ -177,7 +180,7 @@ impl HttpEndpoints {
         &self,
         url: &Url,
         webhook: &Request<'_>,
-        token: Option<&Token>,
+        token: Option<&OAuth2Token>,
         timeout: Duration,
     ) -> Result<Reply, String> {
         let peer = Peer {

@@ -35,7 +35,7 @@ pub enum WorkspacesVerb {
         #[arg(long)]
         strict: bool,
         #[command(flatten)]
-        settings: Settings,
+        settings: WorkspaceSettings,
     },
     /// Change the given settings of a workspace
     #[command(after_help = "Example:\n  storybus workspaces update \"Harbour News\" --no-strict")]
@@ -52,7 +52,7 @@ pub enum WorkspacesVerb {
         #[arg(long)]
         no_strict: bool,
         #[command(flatten)]
-        settings: Settings,
+        settings: WorkspaceSettings,
     },
     /// Delete a workspace without clients
     #[command(
@@ -67,7 +67,7 @@ pub enum WorkspacesVerb {
 }
 
 #[derive(Debug, Args)]
-pub struct Settings {
+pub struct WorkspaceSettings {
     /// Days to keep a story's last snapshot after its last change, 1 to 3,650; 0 is the archive's time, as initially
     #[arg(long, value_name = "DAYS")]
     snapshot_days: Option<u32>,
@@ -81,7 +81,7 @@ pub struct Settings {
     notices: NoticeFlags,
 }
 
-impl Settings {
+impl WorkspaceSettings {
     fn members(&self, name: Option<String>, strict: Option<bool>) -> Result<TenantMembers, Failure> {
         Ok(TenantMembers {
             name,

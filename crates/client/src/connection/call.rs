@@ -20,13 +20,13 @@ pub(crate) struct Call<'a> {
     pub(super) known_restore: Option<&'a KnownRestore>,
     /// For each message of a resend, its epoch or 0.
     pub(super) story_epochs: &'a [u64],
-    pub(super) traces: Traces<'a>,
+    pub(super) traces: RequestTraces<'a>,
     pub(super) is_on_every_bus: bool,
 }
 
 /// The trace contexts of a request's messages.
 #[derive(Clone, Copy)]
-pub(crate) enum Traces<'a> {
+pub(crate) enum RequestTraces<'a> {
     OfMessage(Option<&'a TraceContext>),
     OfLines(&'a [Option<&'a TraceContext>]),
 }
@@ -51,7 +51,7 @@ impl<'a> Call<'a> {
             work: Duration::ZERO,
             known_restore: None,
             story_epochs: &[],
-            traces: Traces::OfMessage(None),
+            traces: RequestTraces::OfMessage(None),
             is_on_every_bus: false,
         }
     }
@@ -110,7 +110,7 @@ impl<'a> Call<'a> {
         Self { story_epochs, ..self }
     }
 
-    pub(crate) fn traces(self, traces: Traces<'a>) -> Self {
+    pub(crate) fn traces(self, traces: RequestTraces<'a>) -> Self {
         Self { traces, ..self }
     }
 

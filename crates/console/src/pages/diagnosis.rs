@@ -202,6 +202,11 @@ fn sentence(v: &Visit, health: &Health, finding: &Finding) -> String {
             let until = until.map(|at| format!(" until {}", time(at))).unwrap_or_default();
             stalled(&format!("its endpoint has asked the bus to wait{until}"), &None)
         }
+        Cause::EndpointDown { last_failure } | Cause::EndpointFails { last_failure, .. }
+            if let Some(why) = finding.cause.why_nothing_is_sent() =>
+        {
+            stalled(why, last_failure)
+        }
         Cause::EndpointDown { last_failure } => stalled("its endpoint takes no message at all", last_failure),
         Cause::EndpointFails {
             failing,

@@ -72,6 +72,7 @@ fn steps_when_behind(failing: Option<&FailingMessage>, is_pushed: bool, works_st
 
 fn next_steps(cause: &Cause, facts: Option<&ConsumerFacts<'_>>) -> Vec<Step> {
     match cause {
+        _ if cause.why_nothing_is_sent().is_some() => vec![Step::ShowAttempts],
         Cause::Disabled => vec![Step::Enable],
         Cause::Paused { .. } => vec![Step::Resume],
         Cause::NoSecret => vec![Step::CreateSecret],
@@ -156,6 +157,7 @@ fn summary(cause: &Cause, facts: Option<&ConsumerFacts<'_>>) -> String {
         format!("its {what} was refused by {}, and {state}", refused.rule)
     };
     match cause {
+        _ if let Some(why) = cause.why_nothing_is_sent() => backlog(why),
         Cause::Disabled => "disabled".to_owned(),
         Cause::Paused { .. } => "paused".to_owned(),
         Cause::NoSecret => "no valid secret: it cannot log in".to_owned(),

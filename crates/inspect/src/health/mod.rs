@@ -21,7 +21,7 @@ mod traffic;
 
 pub use evidence::DEPTH_HISTORY;
 pub use notices::{NOTICES_AT_ONCE, send_notices};
-pub(crate) use notices::{NoticeState, Recipient};
+pub(crate) use notices::{NoticeRecipient, NoticeState};
 pub(crate) use refused_snapshots::RefusedStoryScope;
 pub use refused_snapshots::{RefusedKill, refused_kills};
 pub use sampler::{ConsumerDeadLetters, HealthAlerts, sample_and_find_alerts, sample_queues};

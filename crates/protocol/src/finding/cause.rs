@@ -6,7 +6,7 @@ use super::trend::FlowCounts;
 use crate::admin::{MissingTakedown, RefusedSnapshot};
 use crate::failing::{FailingMessage, FailurePattern};
 use crate::problem::{Problem, RefusalStreak};
-use crate::push::LastAnswer;
+use crate::push::{LastAnswer, NO_OAUTH2_TOKEN};
 use crate::time::{Millis, rfc3339};
 
 /// What the evidence shows. Later releases add codes.
@@ -186,6 +186,16 @@ impl FindingCause {
             Self::NoticesFail { .. } => "Notices fail",
             Self::Unknown => "Unknown",
         }
+    }
+
+    /// Why pushes fail, if the last one was not even sent. The endpoint is then not at fault.
+    #[must_use]
+    pub fn why_nothing_is_sent(&self) -> Option<&'static str> {
+        let (Self::EndpointDown { last_failure } | Self::EndpointFails { last_failure, .. }) = self else {
+            return None;
+        };
+        let error = last_failure.as_ref()?.error.as_ref()?;
+        (error.starts_with(NO_OAUTH2_TOKEN)).then_some("the bus gets no OAuth 2 token for its endpoint")
     }
 
     /// Why the messages wait, with the evidence of an [`EndpointFails`](Self::EndpointFails).

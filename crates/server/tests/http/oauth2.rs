@@ -225,7 +225,7 @@ async fn without_a_token_nothing_is_sent() {
     let mut pushes = Pushes::start().await;
     pushes.vendor.state().token_failure = Some(400);
     let why = "not sent, because there is no OAuth 2 token: the token endpoint answers 400 invalid_client; \
-               check the consumer's push_oauth2";
+               correct the consumer's push_oauth2, as with --push-oauth2-file";
     assert_eq!(pushes.post().await, Reply::Silent(why.to_owned()));
 
     pushes.vendor.state().hangs = true;

@@ -1,8 +1,10 @@
 //! The setting `push_oauth2`. The server's test program `http` has the requests for tokens.
 
 use serde_json::{Value, json};
+use storybus_core::domain::webhook::Reply;
+use storybus_protocol::push::NO_OAUTH2_TOKEN;
 
-use super::{Host, Pushed, status};
+use super::{HOSTS, Host, Pushed, status};
 use crate::world::ask;
 
 const SECRET: &str = "not-a-real-secret";
@@ -128,4 +130,31 @@ fn a_new_secret_makes_waiting_messages_due() {
         .is_ok();
     bus.run(130);
     assert_eq!(pushed.accepted(), [1]);
+}
+
+#[test]
+fn a_finding_blames_the_endpoint_only_if_it_was_asked() {
+    let cases = [
+        (
+            format!("{NO_OAUTH2_TOKEN}: 401 invalid_client"),
+            "gets no OAuth 2 token",
+            false,
+        ),
+        (
+            "connection refused".to_owned(),
+            "its endpoint takes no message",
+            true,
+        ),
+    ];
+    for host in HOSTS {
+        for (error, words, names_log) in cases.clone() {
+            let pushed = Pushed::new(move |_, _| Reply::Silent(error.clone()));
+            pushed.publish([100, 200, 300, 400, 500, 600]);
+            pushed.start(host).run(600);
+            let answer = pushed.world.operate("GET", "/v1/admin/findings", None);
+            let finding = &answer.is_ok().json["findings"][0];
+            assert!(finding["summary"].to_string().contains(words), "{finding}");
+            assert_eq!(finding["next"].to_string().contains("read_log"), names_log);
+        }
+    }
 }

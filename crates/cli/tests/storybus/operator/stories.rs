@@ -137,7 +137,8 @@ fn files_with(folder: &Path, word: &str) -> Vec<String> {
 #[test]
 fn an_erased_story_is_in_no_file_and_no_log_and_stays_away() {
     let (home, bus) = with_bus(&["--demo"]);
-    let mut producer = bus.log_in(&bus.credentials, "producer");
+    // The bus closes a connection that is idle during the slow commands.
+    let producer = || bus.log_in(&bus.credentials, "producer");
     let mut secret = snapshot("trial", 1);
     secret["payload"]["headline"] = json!("Witness Jane Roe");
     secret["payload"]["slug"] = json!("Jane Roe");
@@ -146,7 +147,7 @@ fn an_erased_story_is_in_no_file_and_no_log_and_stays_away() {
     secret["originating_system"]["system_name"] = json!("Jane Roe");
     secret["topic"] = json!("som.Jane Roe");
     for message in [&secret, &snapshot("other", 1)] {
-        assert_eq!(producer.publish(message).status, 202);
+        assert_eq!(producer().publish(message).status, 202);
     }
     let queue = format!(
         "tenants/{}/consumers/{}",
@@ -168,7 +169,7 @@ fn an_erased_story_is_in_no_file_and_no_log_and_stays_away() {
         json(&home, &["jobs", "wait", text(&redrive, "/job_id")])["moved"],
         1
     );
-    assert_eq!(producer.publish(&snapshot("trial", 2)).status, 409);
+    assert_eq!(producer().publish(&snapshot("trial", 2)).status, 409);
     done(&home, &["replay", "demo consumer", "--latest", "--wait"]);
     assert!(done(&home, &["stories", "list", "--json"]).contains("Jane Roe"));
     assert!(!files_with(home.folder.path(), "Jane Roe").is_empty());
@@ -184,8 +185,8 @@ fn an_erased_story_is_in_no_file_and_no_log_and_stays_away() {
         "done"
     );
     assert_eq!(files_with(home.folder.path(), "Jane Roe"), [""; 0]);
-    assert_eq!(producer.publish(&secret).body["duplicate"], true);
-    assert_eq!(producer.publish(&snapshot("trial", 2)).rule(), "story.erased");
+    assert_eq!(producer().publish(&secret).body["duplicate"], true);
+    assert_eq!(producer().publish(&snapshot("trial", 2)).rule(), "story.erased");
     assert_eq!(files_with(home.folder.path(), "Jane Roe"), [""; 0]);
     let seen = last_seen(&bus, bus.text("/tenant"), &bus.credentials["consumer"]);
     assert_eq!(json!(seen), json!({"other": 1, "trial": 2}));
@@ -214,7 +215,7 @@ fn an_erased_story_is_in_no_file_and_no_log_and_stays_away() {
     );
 
     done(&home, &["stories", "reset", "trial", "--yes"]);
-    assert_eq!(producer.publish(&snapshot("trial", 1)).status, 202);
+    assert_eq!(producer().publish(&snapshot("trial", 1)).status, 202);
     done(&home, &["stories", "hand-over", "trial", "demo producer"]);
 }
 

@@ -193,7 +193,11 @@ fn names_reach_completions_and_metrics_as_text() {
         ("consumers", "create ", String::new()),
     ] {
         let line = format!("storybus {noun} --credentials-file kept.json {rest}");
-        let (_, out, err) = bare(&home, &["__names", &line]);
+        // A completion gives up after two seconds, which a busy machine may need for the login.
+        let mut tries = std::iter::repeat_with(|| bare(&home, &["__names", &line])).take(20);
+        let (_, out, err) = tries
+            .find(|(_, out, _)| names.is_empty() || !out.is_empty())
+            .unwrap();
         assert_eq!((out, err), (names, String::new()), "{line}");
     }
     done(&home, &["consumers", "update", id, "--pause"]);

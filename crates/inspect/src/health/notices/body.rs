@@ -6,15 +6,15 @@ use storybus_core::domain::notice_address::NoticeFormat;
 use storybus_protocol::finding::Subject;
 
 use super::observation::NoticeEntry;
-use super::recipient::Recipient;
-use super::state::Notice;
+use super::recipient::NoticeRecipient;
+use super::state::NoticeContent;
 
 /// The most entries of the text, and of each list. Teams takes 28 kB, and Mattermost 16,383 characters.
 const MAX_ENTRIES: usize = 20;
 /// The most characters of a name in the text.
 const LONGEST_NAME: usize = 60;
 
-pub(super) fn body(mut notice: Notice, recipient: &Recipient, workspace: &Workspace) -> Value {
+pub(super) fn body(mut notice: NoticeContent, recipient: &NoticeRecipient, workspace: &Workspace) -> Value {
     for entries in [&mut notice.began, &mut notice.ended, &mut notice.still_open] {
         entries.sort_by_key(NoticeEntry::rank);
     }
@@ -36,7 +36,7 @@ fn plain_name(name: &str) -> String {
 }
 
 /// The title, and then a line for each entry. Each begins with our own words, so none becomes a list or a heading.
-fn lines(notice: &Notice, recipient: &Recipient, workspace: &Workspace) -> Vec<String> {
+fn lines(notice: &NoticeContent, recipient: &NoticeRecipient, workspace: &Workspace) -> Vec<String> {
     let (name, workspace) = (plain_name(&recipient.name), plain_name(&workspace.name));
     let mut lines = vec![match recipient.subject {
         Subject::Consumer { .. } => format!("storybus: consumer {name} in {workspace}"),
@@ -76,7 +76,7 @@ fn lines(notice: &Notice, recipient: &Recipient, workspace: &Workspace) -> Vec<S
 }
 
 /// Mattermost reads a member `type` as the type of its post and refuses the request, so there is none.
-fn with_entries(lines: &[String], notice: &Notice, workspace: &Workspace) -> Value {
+fn with_entries(lines: &[String], notice: &NoticeContent, workspace: &Workspace) -> Value {
     let mut open = [&notice.began[..], &notice.still_open[..]].concat();
     open.sort_by_key(NoticeEntry::rank);
     let mut members = json!({"tenant": workspace.id});

@@ -11,6 +11,6 @@ mod recipient;
 mod round;
 mod state;
 
-pub(crate) use recipient::Recipient;
+pub(crate) use recipient::NoticeRecipient;
 pub use round::{NOTICES_AT_ONCE, send_notices};
 pub(crate) use state::NoticeState;

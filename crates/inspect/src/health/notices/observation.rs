@@ -53,12 +53,12 @@ impl NoticeEntry {
 
 /// The times after which a finding begins and ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Delays {
+pub(super) struct NoticeDelays {
     pub(super) begin: Duration,
     pub(super) end: Duration,
 }
 
-impl Delays {
+impl NoticeDelays {
     pub(super) fn of(code: &str) -> Self {
         let (begin, end) = match code {
             "dead_letters" | "dead_letters_expired" | "endpoint_gone" | KILL_REFUSED | TAKEDOWN_MISSING => {
@@ -74,7 +74,7 @@ impl Delays {
 
 /// Shows whether an open finding has grown.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Extent {
+pub(super) struct FindingExtent {
     /// The time of the newest dead letter or missing takedown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) newest_at: Option<Millis>,
@@ -87,14 +87,14 @@ pub(super) struct Extent {
 #[derive(Debug, Clone)]
 pub(super) struct SeenFinding {
     pub(super) entry: NoticeEntry,
-    pub(super) extent: Extent,
+    pub(super) extent: FindingExtent,
     /// Whether the client itself gets a notice about it, besides its workspace.
     pub(super) is_for_client: bool,
 }
 
 /// The result of examining a workspace.
 #[derive(Debug, Default)]
-pub(super) struct Observation {
+pub(super) struct ObservedFindings {
     /// By [`NoticeEntry::key`].
     pub(super) findings: BTreeMap<String, SeenFinding>,
     /// The ids of the clients that could not be examined. The empty id is for the workspace and the bus.
@@ -105,12 +105,12 @@ pub(super) struct Observation {
 
 /// The subject of a finding.
 #[derive(Clone, Copy)]
-pub(super) struct Named<'a> {
+pub(super) struct NamedSubject<'a> {
     pub(super) client_id: Option<&'a ConnectionId>,
     pub(super) name: &'a str,
 }
 
-impl Observation {
+impl ObservedFindings {
     /// Whether this finding may only be missing because its client is stopped.
     pub(super) fn is_hidden_by_stop(&self, key: &str) -> bool {
         key.rsplit_once('/').is_some_and(|(id, kind)| {
@@ -130,7 +130,7 @@ impl Observation {
     /// Adds a finding if it needs attention. `newest_dead_letter` is that of its consumer.
     pub(super) fn add(
         &mut self,
-        subject: Named<'_>,
+        subject: NamedSubject<'_>,
         finding: &Finding,
         newest_dead_letter: Option<Millis>,
         now: Millis,
@@ -159,7 +159,7 @@ impl Observation {
         };
         let seen = self.findings.entry(entry.key(kind)).or_insert(SeenFinding {
             entry,
-            extent: Extent::default(),
+            extent: FindingExtent::default(),
             is_for_client: finding.severity <= Severity::Error,
         });
         match cause {
@@ -184,7 +184,7 @@ impl Observation {
     /// Adds one finding for all refused kills of a producer, each with the digest of its story.
     pub(super) fn add_kills(
         &mut self,
-        producer: Named<'_>,
+        producer: NamedSubject<'_>,
         kills: &[([u8; 16], RefusedSnapshot)],
         now: Millis,
     ) {
@@ -212,7 +212,7 @@ impl Observation {
         let key = entry.key(KILL_REFUSED);
         let seen = SeenFinding {
             entry,
-            extent: Extent {
+            extent: FindingExtent {
                 newest_at: None,
                 stories,
             },

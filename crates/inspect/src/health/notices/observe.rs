@@ -11,8 +11,8 @@ use storybus_core::ops::refused_by_store;
 use storybus_protocol::finding::{FindingCause, Subject};
 use storybus_protocol::health::Health;
 
-use super::observation::{Named, Observation};
-use super::recipient::Recipient;
+use super::observation::{NamedSubject, ObservedFindings};
+use super::recipient::NoticeRecipient;
 use crate::health::evidence::AT_ONCE;
 use crate::health::survey::of_bus;
 use crate::reader::Reader;
@@ -20,8 +20,8 @@ use crate::reader::Reader;
 /// A workspace that has recipients.
 pub(super) struct ObservedWorkspace {
     pub(super) workspace: Workspace,
-    pub(super) recipients: Vec<Recipient>,
-    pub(super) observation: Observation,
+    pub(super) recipients: Vec<NoticeRecipient>,
+    pub(super) observation: ObservedFindings,
 }
 
 impl Reader {
@@ -34,18 +34,18 @@ impl Reader {
         let (consumers, producers) =
             join(self.consumers_of(&workspace.id), self.producers_of(&workspace)).await;
         let (mut consumers, producers) = (consumers?, producers?);
-        let mut recipients = Vec::from_iter(Recipient::of_workspace(&workspace));
+        let mut recipients = Vec::from_iter(NoticeRecipient::of_workspace(&workspace));
         let needs_all = !recipients.is_empty();
         recipients.extend(
             consumers
                 .iter()
                 .chain(&producers)
-                .filter_map(Recipient::of_client),
+                .filter_map(NoticeRecipient::of_client),
         );
         if recipients.is_empty() {
             return Ok(None);
         }
-        let mut observation = Observation::default();
+        let mut observation = ObservedFindings::default();
         let stopped = consumers
             .iter()
             .chain(&producers)
@@ -62,7 +62,7 @@ impl Reader {
             let ids = producers.iter().map(|it| it.id.to_string());
             observation.unexamined.extend(ids.chain([String::new()]));
         }
-        consumers.retain(|it| needs_all || Recipient::of_client(it).is_some());
+        consumers.retain(|it| needs_all || NoticeRecipient::of_client(it).is_some());
         consumers.sort_by_cached_key(|_| self.fresh_token().0);
         self.observe_consumers(&workspace, &consumers, deadline, &mut observation)
             .await;
@@ -78,7 +78,7 @@ impl Reader {
         &self,
         workspace: &Workspace,
         producers: &[Connection],
-        observation: &mut Observation,
+        observation: &mut ObservedFindings,
     ) -> Result<(), Refusal> {
         let traffic = self.traffic(&[&workspace.id]).await?.pop().unwrap_or_default();
         let (_, mut findings) = self.survey_without_kills(workspace, producers, &traffic).await?;
@@ -93,7 +93,7 @@ impl Reader {
                 .push((story, refused));
         }
         let names = HashMap::<_, _>::from_iter(producers.iter().map(|it| (&it.id, it.name.as_str())));
-        let producer = |id| Named {
+        let producer = |id| NamedSubject {
             client_id: Some(id),
             name: names.get(id).copied().unwrap_or("a deleted producer"),
         };
@@ -104,7 +104,7 @@ impl Reader {
                 (_, FindingCause::InterruptedAndRefused { refused_snapshot }) => {
                     producer(&refused_snapshot.producer_id)
                 }
-                (subject, _) => Named {
+                (subject, _) => NamedSubject {
                     client_id: None,
                     name: if *subject == Subject::Bus {
                         "the bus"
@@ -126,7 +126,7 @@ impl Reader {
         workspace: &Workspace,
         consumers: &[Connection],
         deadline: Millis,
-        observation: &mut Observation,
+        observation: &mut ObservedFindings,
     ) {
         (observation.unexamined).extend(consumers.iter().map(|it| it.id.to_string()));
         let (mut healths, mut dead_letters) = (Vec::new(), Vec::new());
@@ -149,7 +149,7 @@ impl Reader {
         let now = self.ports().clock.now();
         for (health, newest_dead_letter) in healths.iter().zip(dead_letters) {
             observation.unexamined.remove(health.client_id.as_str());
-            let subject = Named {
+            let subject = NamedSubject {
                 client_id: Some(&health.client_id),
                 name: &health.name,
             };

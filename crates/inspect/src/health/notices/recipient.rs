@@ -12,14 +12,14 @@ use crate::health::finding::finding;
 use crate::reader::Reader;
 
 /// A workspace or client that gets notices.
-pub(crate) struct Recipient {
+pub(crate) struct NoticeRecipient {
     pub(crate) subject: Subject,
     pub(super) name: String,
     pub(crate) created_at: Millis,
     pub(crate) address: NoticeAddress,
 }
 
-impl Recipient {
+impl NoticeRecipient {
     pub(super) fn of_workspace(workspace: &Workspace) -> Option<Self> {
         Some(Self {
             address: workspace.notices.as_deref()?.clone(),
@@ -58,8 +58,8 @@ impl Reader {
         workspace: Option<&Workspace>,
         clients: &[Connection],
     ) -> Result<Vec<Finding>, Refusal> {
-        let mut recipients = Vec::from_iter(clients.iter().filter_map(Recipient::of_client));
-        recipients.extend(workspace.and_then(Recipient::of_workspace));
+        let mut recipients = Vec::from_iter(clients.iter().filter_map(NoticeRecipient::of_client));
+        recipients.extend(workspace.and_then(NoticeRecipient::of_workspace));
         if recipients.is_empty() {
             return Ok(Vec::new());
         }

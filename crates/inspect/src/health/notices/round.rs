@@ -13,7 +13,7 @@ use storybus_protocol::id::MessageId;
 
 use super::body::body;
 use super::observe::ObservedWorkspace;
-use super::recipient::Recipient;
+use super::recipient::NoticeRecipient;
 use super::state::{DueNotice, NoticeState};
 use crate::health::evidence::AT_ONCE;
 use crate::reader::Reader;
@@ -26,7 +26,7 @@ const POST_TIMEOUT: Duration = Duration::from_secs(5);
 /// The memo of an address has changed, or a notice is due.
 struct AddressWork<'a> {
     workspace: &'a Workspace,
-    recipient: &'a Recipient,
+    recipient: &'a NoticeRecipient,
     state: NoticeState,
     due: Option<DueNotice>,
 }

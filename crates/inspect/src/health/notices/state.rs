@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use storybus_core::domain::time::Millis;
 
-use super::observation::{Delays, Extent, NoticeEntry, Observation, SeenFinding};
+use super::observation::{FindingExtent, NoticeDelays, NoticeEntry, ObservedFindings, SeenFinding};
 
 /// Further dead letters and missing takedowns make a notice at most this often.
 const GROWTH_INTERVAL: Duration = Duration::from_hours(1);
@@ -39,14 +39,14 @@ struct TrackedFinding {
     /// When its beginning, or its growth, was last delivered. `None` until then.
     announced_at: Option<Millis>,
     /// Its extent at that time, without the stories that have left it since.
-    extent: Extent,
+    extent: FindingExtent,
     /// The first of the rounds in a row that have not seen it.
     absent_since: Option<Millis>,
 }
 
 /// The content of one request.
 #[derive(Debug, Default)]
-pub(super) struct Notice {
+pub(super) struct NoticeContent {
     pub(super) is_first: bool,
     /// The findings that have begun or grown.
     pub(super) began: Vec<NoticeEntry>,
@@ -57,14 +57,14 @@ pub(super) struct Notice {
 
 /// A notice that is due, with the state that applies once its address has accepted it.
 pub(super) struct DueNotice {
-    pub(super) notice: Notice,
+    pub(super) notice: NoticeContent,
     pub(super) after_delivery: NoticeState,
 }
 
 impl TrackedFinding {
     fn is_news(&self, seen: &SeenFinding, now: Millis) -> bool {
         let Some(announced_at) = self.announced_at else {
-            return self.entry.since.until(now) >= Delays::of(&seen.entry.code).begin;
+            return self.entry.since.until(now) >= NoticeDelays::of(&seen.entry.code).begin;
         };
         let has_grown = seen.extent.newest_at > self.extent.newest_at;
         !seen.extent.stories.is_subset(&self.extent.stories)
@@ -72,7 +72,7 @@ impl TrackedFinding {
     }
 
     fn has_ended(&self, now: Millis) -> bool {
-        (self.absent_since).is_some_and(|since| since.until(now) >= Delays::of(&self.entry.code).end)
+        (self.absent_since).is_some_and(|since| since.until(now) >= NoticeDelays::of(&self.entry.code).end)
     }
 }
 
@@ -96,7 +96,7 @@ impl NoticeState {
     }
 
     /// Records a round. `client` is the recipient's id, unless the recipient is the workspace.
-    pub(super) fn observe(&mut self, observation: &Observation, client: Option<&str>, now: Millis) {
+    pub(super) fn observe(&mut self, observation: &ObservedFindings, client: Option<&str>, now: Millis) {
         let prefix = client.map(|id| format!("{id}/")).unwrap_or_default();
         let own = observation.findings.range(prefix.clone()..);
         for (key, seen) in own.take_while(|(key, _)| key.starts_with(&prefix)) {
@@ -106,7 +106,7 @@ impl NoticeState {
                 .or_insert_with(|| TrackedFinding {
                     entry: seen.entry.clone(),
                     announced_at: None,
-                    extent: Extent::default(),
+                    extent: FindingExtent::default(),
                     absent_since: None,
                 });
             tracked.absent_since = None;
@@ -128,10 +128,15 @@ impl NoticeState {
     }
 
     /// The notice that is due after [`observe`](Self::observe).
-    pub(super) fn due(&self, observation: &Observation, is_client: bool, now: Millis) -> Option<DueNotice> {
-        let mut notice = Notice {
+    pub(super) fn due(
+        &self,
+        observation: &ObservedFindings,
+        is_client: bool,
+        now: Millis,
+    ) -> Option<DueNotice> {
+        let mut notice = NoticeContent {
             is_first: self.delivered_at.is_none(),
-            ..Notice::default()
+            ..NoticeContent::default()
         };
         let (mut findings, mut needs_reminder) = (BTreeMap::new(), false);
         for (key, tracked) in &self.findings {
