@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Compares the relay's rates for ready messages, those with a trace, and saves, on Linux.
 
-    bench/saves.py PROGRAM [ROWS]
+    bench/saves.py PROGRAM [ROWS [ROUNDS]]
 
 It needs PostgreSQL. A proxy adds 20 ms to each round trip to the distant database.
 """
@@ -9,12 +9,13 @@ It needs PostgreSQL. A proxy adds 20 ms to each round trip to the distant databa
 import contextlib
 import json
 import sqlite3
+import statistics
 import subprocess
 import sys
 import tempfile
 import time
 import uuid
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "tools"))
@@ -23,6 +24,7 @@ from devtools.servers import postgres, postgres_program, serving
 
 PROGRAM = Path(sys.argv[1]).resolve()
 ROWS = int(sys.argv[2]) if len(sys.argv) > 2 else 10_000
+ROUNDS = int(sys.argv[3]) if len(sys.argv) > 3 else 3
 DELAY_SECONDS = 0.02
 SYSTEM = {"system_id": "demo-ncs", "system_type": "ncs"}
 TIME = "2026-10-05T07:10:00Z"
@@ -72,7 +74,7 @@ def drain(folder: str, outbox: str, address: str, inserts: Iterator[str]) -> tup
     with subprocess.Popen(command, cwd=folder) as relay:
         began = time.monotonic()
         while sql(outbox, is_left) == "1" and relay.poll() is None:
-            time.sleep(0.2)
+            time.sleep(0.1)
         took, status = (time.monotonic() - began, Path(f"/proc/{relay.pid}/status").read_text())
         relay.terminate()
     for table in "sender_log", "storybus_saves":
@@ -81,33 +83,53 @@ def drain(folder: str, outbox: str, address: str, inserts: Iterator[str]) -> tup
     return took, int(status.partition("VmHWM:")[2].split()[0]) / 1024
 
 
-def compare(name: str, folder: str, outbox: str, address: str) -> None:
-    subprocess.check_output([PROGRAM, "outbox", "migrate", f"--outbox={outbox}"])
-    rates = []
-    for is_traced in False, True:
-        messages = (message(str(uuid.uuid4()), 1, is_traced) for _ in range(ROWS))
-        rates.append(f"{ROWS / drain(folder, outbox, address, messages)[0]:,.0f}")
-    saves, mib = drain(folder, outbox, address, (save(str(uuid.uuid4()), 1) for _ in range(ROWS)))
-    story = str(uuid.uuid4())
-    edits = (save(story, it, "KILLED" if it == 200 else "PLANNED") for it in range(201))
-    kill, _ = drain(folder, outbox, address, edits)
-    figures = f"{' | '.join(rates)} | {ROWS / saves:,.0f} | {mib:.0f} | {kill:.1f}"
-    print(f"| {name} | {figures} |", flush=True)
+def of_new_stories(row: Callable[[str], str]) -> Callable[[], Iterator[str]]:
+    return lambda: (row(str(uuid.uuid4())) for _ in range(ROWS))
+
+
+def edits_and_kill() -> Iterator[str]:
+    return (save("story", it, "KILLED" if it == 200 else "PLANNED") for it in range(201))
+
+
+WORK = [
+    of_new_stories(lambda story: message(story, 1, is_traced=False)),
+    of_new_stories(lambda story: message(story, 1, is_traced=True)),
+    of_new_stories(lambda story: save(story, 1)),
+]
+
+
+def measure(servers: tuple[str, str] | None, inserts: Iterator[str]) -> tuple[float, float]:
+    """`drain` with a new bus and a new outbox. The relay uses the second address of the server."""
+    with (
+        tempfile.TemporaryDirectory(dir=PROGRAM.parent) as folder,
+        serving(PROGRAM, Path(folder), "--demo", "--log=error"),
+    ):
+        outbox = address = f"{folder}/outbox.db"
+        if servers:
+            sql(f"{servers[0]}/postgres", "DROP DATABASE IF EXISTS run; CREATE DATABASE run")
+            outbox, address = (f"{it}/run" for it in servers)
+        subprocess.check_output([PROGRAM, "outbox", "migrate", f"--outbox={outbox}"])
+        return drain(folder, outbox, address, inserts)
+
+
+def compare(name: str, servers: tuple[str, str] | None) -> None:
+    # The kinds of work take turns, so that a change of the machine's speed affects them alike.
+    rounds = [[measure(servers, work()) for work in WORK] for _ in range(ROUNDS)]
+    kinds = list(zip(*rounds, strict=True))
+    rates = (f"{ROWS / statistics.median(took for took, _ in it):,.0f}" for it in kinds)
+    mib = max(mib for _, mib in kinds[-1])
+    kill, _ = measure(servers, edits_and_kill())
+    print(f"| {name} | {' | '.join(rates)} | {mib:.0f} | {kill:.1f} |", flush=True)
 
 
 def main() -> None:
-    with (
-        tempfile.TemporaryDirectory() as folder,
-        serving(PROGRAM, Path(folder), "--demo", "--log=error"),
-        postgres(syncs=True) as server,
-    ):
+    with postgres(syncs=True) as server:
         rates = "messages a second | with a trace | saves a second"
         print(f"| outbox | {rates} | MiB | a kill behind 200 saves, s |")
         print("|---" * 6 + "|")
-        file, database = f"{folder}/outbox.db", f"{server}/postgres"
-        compare("SQLite", folder, file, file)
-        compare("PostgreSQL", folder, database, database)
-        compare("PostgreSQL at 20 ms", folder, database, distant(database, DELAY_SECONDS))
+        compare("SQLite", None)
+        compare("PostgreSQL", (server, server))
+        compare("PostgreSQL at 20 ms", (server, distant(server, DELAY_SECONDS)))
 
 
 if __name__ == "__main__":

@@ -183,6 +183,7 @@ async fn relay(args: &RelayArgs) -> Result<u8, Failure> {
         limits: args.call.limits(),
         policy: policy(args),
         until_empty: args.until_empty,
+        has_table: table.is_some(),
         restore_check: Duration::from_secs(args.restore_check_seconds),
         concurrency: usize::from(args.concurrency),
         bus: match args.no_bus {
@@ -375,6 +376,7 @@ struct Factory {
     limits: Limits,
     policy: Policy,
     until_empty: bool,
+    has_table: bool,
     restore_check: Duration,
     concurrency: usize,
     bus: Option<(Target, Arc<dyn Transport>)>,
@@ -394,6 +396,7 @@ impl Factory {
             .limits(self.limits)
             .policy(self.policy.clone())
             .restore_check(self.restore_check)
+            .application_elsewhere(self.has_table)
             .concurrency(self.concurrency);
         let relay = if self.until_empty {
             relay.until_empty()

@@ -76,6 +76,7 @@ pub struct Relay {
     /// When it was made, by this process's clock.
     started: Duration,
     ends_when_empty: bool,
+    is_application_elsewhere: bool,
     /// `None`: each run has its own.
     targets: Option<Targets>,
 }
@@ -107,6 +108,7 @@ impl Relay {
             restore_check: RESTORE_CHECK,
             started: clock.elapsed(),
             ends_when_empty: false,
+            is_application_elsewhere: false,
             targets: None,
             clock,
             random,
@@ -179,6 +181,14 @@ impl Relay {
     #[must_use]
     pub fn until_empty(mut self) -> Self {
         self.ends_when_empty = true;
+        self
+    }
+
+    /// Says whether the application writes to another database, from which this process fills the outbox. The relay then
+    /// takes larger steps on SQLite, because no application waits for the file's lock.
+    #[must_use]
+    pub fn application_elsewhere(mut self, is_elsewhere: bool) -> Self {
+        self.is_application_elsewhere = is_elsewhere;
         self
     }
 

@@ -24,8 +24,8 @@ impl Relay {
     ) -> Vec<ClaimRequest<'_>> {
         let bytes_per_target = self.bytes / u64::try_from(self.transports.len().max(1)).unwrap_or(1);
         // On SQLite, each step holds up the application's writes. So steps stay small, and leave it the bus's time.
-        let is_on_a_file = self.outbox.file().is_some();
-        let max_runs = if is_on_a_file { 1 } else { MAX_RUNS };
+        let holds_up_application = self.outbox.file().is_some() && !self.is_application_elsewhere;
+        let max_runs = if holds_up_application { 1 } else { MAX_RUNS };
         self.transports
             .iter()
             .filter_map(|(target, transport)| {
@@ -46,7 +46,7 @@ impl Relay {
                 let free_slots = concurrency.saturating_sub(taken);
                 // A claim is a doubt after a crash. Only a bus is sure to recognise the retry, and to keep a run in order.
                 let (ahead, max_followers) = match transport.bus() {
-                    Some(_) if is_on_a_file => (0, traffic.share_of(MAX_FOLLOWERS)),
+                    Some(_) if holds_up_application => (0, traffic.share_of(MAX_FOLLOWERS)),
                     Some(_) => (
                         traffic.claims_ahead(now, state.last_step),
                         traffic.share_of(MAX_FOLLOWERS),

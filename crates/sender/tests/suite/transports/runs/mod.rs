@@ -200,3 +200,26 @@ async fn claims_that_wait_behind_a_slow_request_go_to_another_relay_after_ten_se
         .unwrap();
     assert_eq!(count(&db, "state = 'delivered' AND attempts = 1").await, 60);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn on_sqlite_a_relay_claims_ahead_only_if_the_application_is_elsewhere() {
+    for is_elsewhere in [false, true] {
+        let (db, bus) = (Db::sqlite().await, ModelBus::start().await);
+        enqueue(&db, (1..=60).map(|story| message(story, 1))).await;
+        let answer = Arc::new(Notify::new());
+        bus.fail_at(id_of(20, 1), Fault::Late(answer.clone(), Box::new(Fault::None)));
+        let limits = Limits {
+            timeout: Duration::from_secs(3_000),
+            ..Limits::default()
+        };
+        let relay = relay(&db, &bus, &db.clock).concurrency(1).limits(limits);
+        let relay = relay.application_elsewhere(is_elsewhere);
+        let watch = async {
+            until(|| bus.all_published().len() == 20).await;
+            let claimed = count(&db, "lease_owner IS NOT NULL").await;
+            assert_eq!(claimed > 1, is_elsewhere, "{claimed} claims");
+            answer.notify_one();
+        };
+        db.while_time_passes(relay.run(watch)).await.unwrap();
+    }
+}

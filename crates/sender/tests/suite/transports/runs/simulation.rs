@@ -63,6 +63,7 @@ impl Newsroom {
         let relay = relay(&self.db, &self.bus, &clock)
             .concurrency(self.dice.one_of(&[2, 16, 64]))
             .bytes(self.dice.one_of(&[3_000, 1 << 20]))
+            .application_elsewhere(self.seed % 4 == 2)
             .restore_check(Duration::from_secs(1));
         let task = tokio::spawn(async move { relay.run(async { drop(stopped.await) }).await.unwrap() });
         self.relays.push(RunningRelay { clock, stop, task });
