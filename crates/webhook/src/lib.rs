@@ -15,10 +15,9 @@ use storybus_client::oauth2::{OAuth2Token, TokenError};
 use storybus_client::ports::{Clock, SystemClock};
 use storybus_core::domain::networks::{NOT_HTTPS, NOT_PUBLIC, Networks};
 use storybus_core::domain::push_header::{LONGEST_VALUE, PushHeader};
-use storybus_core::domain::push_oauth2::TokenSource;
+use storybus_core::domain::push_oauth2::{NO_OAUTH2_TOKEN, TokenSource};
 use storybus_core::domain::webhook::{ANSWER_KEPT, Reply, Request};
 use storybus_core::ports::Endpoints;
-use storybus_protocol::push::NO_OAUTH2_TOKEN;
 
 use self::pool::{Peer, Pool};
 pub use self::resolver::Resolver;

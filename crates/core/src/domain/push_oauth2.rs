@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use storybus_protocol::admin::ClientSecret;
+pub use storybus_protocol::push::NO_OAUTH2_TOKEN;
 
 /// The stored credentials, with which the bus asks for tokens (RFC 6749, 4.4).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
