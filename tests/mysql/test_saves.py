@@ -136,6 +136,20 @@ def test_a_locked_row_and_a_referenced_old_one_stop_nothing(desk):
     ]
 
 
+def test_a_kill_does_not_wait_for_a_locked_row_that_refers_to_an_old_save(desk):
+    vendor = desk.vendor
+    desk.save(state("Done", "old"))
+    vendor.sql("UPDATE storybus_saves SET state = 'delivered', finished_at = 1")
+    vendor.sql("CREATE TABLE notes (id BIGINT, FOREIGN KEY (id) REFERENCES storybus_saves (id))")
+    desk.save(state("Live"))
+    desk.save(state("Gone", story_type="KILLED"))
+    vendor.sql("INSERT INTO notes VALUES (1)")
+    with vendor.connect() as db:
+        db.cursor().execute("SELECT 1 FROM notes WHERE id = 1 FOR UPDATE")
+        desk.start()
+        until(lambda: desk.headlines() == ["Live", "Gone"])
+
+
 def test_a_relay_goes_on_without_the_table_or_its_grant(desk):
     vendor, user = desk.vendor, f"relay_{uuid.uuid4().hex[:8]}"
     vendor.sql(f"CREATE USER {user}")

@@ -308,13 +308,18 @@ async fn delete_old(server: &mut TableConnection) -> Result<bool, TableError> {
         if old.is_empty() {
             return Ok(false);
         }
-        // IGNORE skips a row that a foreign key refers to.
+        // IGNORE skips a row that a foreign key refers to. With the ids alone, MySQL would scan them all, and wait for locked rows.
         let delete = format!(
-            "DELETE IGNORE storybus_saves FROM {BY_ID} WHERE id IN ({}); SELECT ROW_COUNT(); COMMIT",
+            "DELETE IGNORE storybus_saves FROM {BY_ID} WHERE id IN ({}) AND {is_old}; SELECT ROW_COUNT(); COMMIT",
             list(lock_free_rows(server, &old, &is_old).await?)
         );
-        if server.numbers(delete).await?.iter().all(|deleted| *deleted == 0) {
-            return Ok(false);
+        match server.numbers(delete).await {
+            // A row that refers to one of these is locked. New saves must not wait for that.
+            Err(TableError::Unavailable(_)) => {
+                return server.query("ROLLBACK".to_owned()).await.map(|_| false);
+            }
+            Ok(deleted) if deleted.iter().all(|count| *count == 0) => return Ok(false),
+            deleted => drop(deleted?),
         }
     }
     Ok(true)
