@@ -150,6 +150,19 @@ def test_a_kill_does_not_wait_for_a_locked_row_that_refers_to_an_old_save(desk):
         until(lambda: desk.headlines() == ["Live", "Gone"])
 
 
+def test_a_kill_goes_out_although_a_trigger_forbids_deleting_old_saves(desk):
+    desk.save(state("Done", "old"))
+    desk.vendor.sql("UPDATE storybus_saves SET state = 'delivered', finished_at = 1")
+    desk.vendor.sql(
+        "CREATE TRIGGER keep BEFORE DELETE ON storybus_saves FOR EACH ROW SIGNAL SQLSTATE '45000'"
+    )
+    desk.save(state("Live"))
+    desk.save(state("Gone", story_type="KILLED"))
+    relay = desk.start()
+    until(lambda: desk.headlines() == ["Live", "Gone"])
+    assert "cannot delete old rows" in relay.log()
+
+
 def test_a_relay_goes_on_without_the_table_or_its_grant(desk):
     vendor, user = desk.vendor, f"relay_{uuid.uuid4().hex[:8]}"
     vendor.sql(f"CREATE USER {user}")

@@ -314,8 +314,12 @@ async fn delete_old(server: &mut TableConnection) -> Result<bool, TableError> {
             list(lock_free_rows(server, &old, &is_old).await?)
         );
         match server.numbers(delete).await {
-            // A row that refers to one of these is locked. New saves must not wait for that.
-            Err(TableError::Unavailable(_)) => {
+            // A row that refers to one of these is locked, or a trigger forbids it. New saves must not wait for that.
+            Err(TableError::Unavailable(error) | TableError::Refused(error)) => {
+                tracing::warn!(
+                    error,
+                    "cannot delete old rows of storybus_saves, so they stay until a later try"
+                );
                 return server.query("ROLLBACK".to_owned()).await.map(|_| false);
             }
             Ok(deleted) if deleted.iter().all(|count| *count == 0) => return Ok(false),
