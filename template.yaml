@@ -2679,7 +2679,7 @@ Resources:
 Outputs:
   ReleaseVersion:
     Description: The release of storybus that is deployed
-    Value: "0.15.0"
+    Value: "0.16.0"
   BaseUrl:
     Description: What clients call
     Value: !If [HasBaseUrl, !Ref BaseUrl, !If [HasDomain, !Sub "https://${DomainName}/v1/", !Sub "https://${Api}.execute-api.${AWS::Region}.${AWS::URLSuffix}/v1/"]]

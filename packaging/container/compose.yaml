@@ -4,7 +4,7 @@ name: storybus
 
 services:
   storybus:
-    image: localhost/storybus:0.15.0
+    image: localhost/storybus:0.16.0
     pull_policy: never
     ports:
       - 127.0.0.1:8787:8787

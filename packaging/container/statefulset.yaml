@@ -27,7 +27,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: storybus
-          image: localhost/storybus:0.15.0 # Push it to your registry, and name that here.
+          image: localhost/storybus:0.16.0 # Push it to your registry, and name that here.
           # Behind an ingress, add --proxy with the network of its pods, such as 10.244.0.0/16.
           args: [serve, --public-url, "http://storybus:8787", --archive-bytes, 8GiB]
           ports: [{name: http, containerPort: 8787}]
