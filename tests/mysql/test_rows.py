@@ -222,6 +222,20 @@ def test_an_old_row_that_cannot_be_deleted_is_skipped_and_tried_again(vendor):
     assert vendor.counts() == {"delivered": 2} and relay.metric("table_failures_total") == 0
 
 
+def test_a_broken_trigger_on_deletion_does_not_fail_the_table(vendor):
+    vendor.insert("old")
+    vendor.script(
+        "UPDATE storybus_outgoing SET state = 'delivered', finished_at = 1;"
+        "CREATE TRIGGER keep BEFORE DELETE ON storybus_outgoing FOR EACH ROW "
+        "INSERT INTO gone VALUES (OLD.id)"
+    )
+    vendor.insert("new")
+    relay = vendor.relay().becomes("active")
+    until(lambda: relay.metric("table_undeletable_rows") == 1)
+    vendor.reaches("delivered", "new")
+    assert relay.metric("table_failures_total") == 0
+
+
 def test_a_scheduled_job_counts_the_rows(vendor):
     vendor.insert(*(f"key-{number}" for number in range(600)))
     assert vendor.relay("--until-empty").ends() == 0 and vendor.counts() == {"delivered": 600}

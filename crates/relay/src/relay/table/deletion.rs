@@ -65,7 +65,7 @@ impl TableReader {
                 .filter_map(|(id, size)| size.and(Some(*id))),
         );
         let deleted = match server.query(format!("{}; COMMIT", delete(&free))).await {
-            Err(TableError::Refused(_)) => self.delete_singly(server, &free).await,
+            Err(TableError::Refused(_) | TableError::Setup(_)) => self.delete_singly(server, &free).await,
             deleted => deleted.map(drop),
         };
         match deleted {
@@ -82,7 +82,7 @@ impl TableReader {
         let (progress, mut new) = (&mut self.deletion, Vec::new());
         for &id in ids {
             match server.query(delete(&[id])).await {
-                Err(TableError::Refused(error)) => {
+                Err(TableError::Refused(error) | TableError::Setup(error)) => {
                     (progress.after_id, progress.skipped) = (id, progress.skipped.saturating_add(1));
                     progress.again_at =
                         self.clock.elapsed() + LONGEST_REST.min(REST_PER_ROW * progress.skipped);
@@ -98,7 +98,7 @@ impl TableReader {
                 rows = new.len(),
                 error,
                 "the server does not delete old rows of storybus_outgoing, so they stay; give a foreign key that refers \
-                 to them ON DELETE SET NULL"
+                 to them ON DELETE SET NULL, or correct the trigger that fails"
             );
         }
         Ok(())

@@ -88,7 +88,7 @@ impl From<sqlx::Error> for TableError {
                  message. Also, {NEEDS_TLS}"
             ))),
             1205 => Self::Unavailable(with(
-                "another session has locked the table, as mysqldump does without --single-transaction",
+                "another session has locked a row, or the whole table, as mysqldump does without --single-transaction",
             )),
             1290 | 1792 | 1836 => Self::read_only(),
             // The limits of the binary log, and of Group Replication.

@@ -88,8 +88,8 @@ impl LockedRows {
                     row = locked.row.id,
                     target_name = text(&locked.row.target),
                     key = text(&locked.row.key),
-                    "another transaction has locked this row of storybus_outgoing, so it waits, and other order groups \
-                     go on; information_schema.INNODB_TRX lists the open transactions"
+                    "another transaction has locked this row of storybus_outgoing, so it waits, and so do the rows \
+                     that may be of its order group; information_schema.INNODB_TRX lists the open transactions"
                 );
             }
         }

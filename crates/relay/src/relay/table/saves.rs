@@ -25,6 +25,7 @@ const BY_STATE: &str = "storybus_saves FORCE INDEX (storybus_saves_state)";
 /// Each poll names the locked rows, so there is a limit. Above it, no row is copied until the next sweep.
 const MAX_LOCKED: usize = 900;
 const REST_AFTER_DELETION: Duration = Duration::from_mins(10);
+const BEFORE_ALL: (i64, i64) = (i64::MIN, 0);
 /// A key that a program has made up may have any bytes, and the outbox stores only text.
 const KEY: &str = "IF(HEX(save_key) REGEXP '^([2-7].)*$', save_key, CAST(HEX(save_key) AS BINARY))";
 
@@ -64,6 +65,8 @@ pub(super) struct SaveCopier {
     /// By the steady clock.
     next_sweep_at: Duration,
     next_deletion_at: Duration,
+    /// The `finished_at` and the id behind which the deletion goes on. Rows before that are gone, or cannot be deleted now.
+    deleted_until: (i64, i64),
     limit: ByteLimit,
     lookahead: Lookahead,
 }
@@ -80,6 +83,7 @@ impl SaveCopier {
             locked: BTreeSet::new(),
             next_sweep_at: Duration::ZERO,
             next_deletion_at: Duration::ZERO,
+            deleted_until: BEFORE_ALL,
             limit: ByteLimit::default(),
             lookahead: Lookahead::default(),
         }
@@ -105,8 +109,12 @@ impl SaveCopier {
                 after_id = last_id;
             }
             self.is_ready = true;
-            if began >= self.next_deletion_at && !delete_old(server).await? {
+            if began >= self.next_deletion_at {
+                // First, so that a deletion which breaks the connection does not break the next one too.
                 self.next_deletion_at = began + REST_AFTER_DELETION;
+                if self.delete_old(server).await? {
+                    self.next_deletion_at = began;
+                }
             }
         }
         let now = SystemClock.elapsed();
@@ -282,6 +290,51 @@ impl SaveCopier {
         Ok(lost)
     }
 
+    /// Deletes the rows that have been finished for a week, for at most a second. They have no payloads.
+    /// Returns whether more may wait.
+    async fn delete_old(&mut self, server: &mut TableConnection) -> Result<bool, TableError> {
+        let end = SystemClock.elapsed() + Duration::from_secs(1);
+        let is_old = format!(
+            "finished_at < {} AND state NOT IN ('new', 'pending', 'parked')",
+            storybus_edi::now(&SystemClock).minus(MEMORY).0
+        );
+        while SystemClock.elapsed() < end {
+            let (at, id) = std::mem::replace(&mut self.deleted_until, BEFORE_ALL);
+            let select = format!(
+                "SELECT finished_at, id FROM storybus_saves FORCE INDEX (storybus_saves_finished) WHERE {is_old}
+                AND (finished_at > {at} OR finished_at = {at} AND id > {id}) ORDER BY finished_at, id LIMIT {BATCH}"
+            );
+            let (mut old, mut last) = (Vec::new(), BEFORE_ALL);
+            for row in server.query(select).await? {
+                last = (column(&row, 0)?, column(&row, 1)?);
+                old.push(last.1);
+            }
+            if old.is_empty() {
+                return Ok(false);
+            }
+            // IGNORE skips a row that a foreign key refers to. With the ids alone, MySQL would scan them all, and wait for locked rows.
+            let delete = format!(
+                "DELETE IGNORE storybus_saves FROM {BY_ID} WHERE id IN ({}) AND {is_old}; COMMIT",
+                list(lock_free_rows(server, &old, &is_old).await?)
+            );
+            match server.query(delete).await {
+                // A row that refers to one of these is locked, or a trigger fails. New saves must not wait for that.
+                Err(
+                    TableError::Unavailable(error) | TableError::Refused(error) | TableError::Setup(error),
+                ) => {
+                    tracing::warn!(
+                        error,
+                        "cannot delete old rows of storybus_saves, so they stay until a later try"
+                    );
+                    return server.query("ROLLBACK".to_owned()).await.map(|_| false);
+                }
+                deleted => drop(deleted?),
+            }
+            self.deleted_until = last;
+        }
+        Ok(true)
+    }
+
     /// How many rows are not in the outbox.
     pub(super) async fn count_new(&self, server: &mut TableConnection) -> Result<u64, TableError> {
         if !has_table(server).await? {
@@ -290,43 +343,6 @@ impl SaveCopier {
         let count = format!("SELECT COUNT(*) FROM {BY_STATE} WHERE state = 'new'");
         Ok(server.numbers(count).await?.iter().sum::<i64>().unsigned_abs())
     }
-}
-
-/// Deletes the rows that have been finished for a week, for at most a second. They have no payloads.
-/// Returns whether more may wait.
-async fn delete_old(server: &mut TableConnection) -> Result<bool, TableError> {
-    let end = SystemClock.elapsed() + Duration::from_secs(1);
-    let is_old = format!(
-        "finished_at < {} AND state NOT IN ('new', 'pending', 'parked')",
-        storybus_edi::now(&SystemClock).minus(MEMORY).0
-    );
-    let select = format!(
-        "SELECT id FROM storybus_saves FORCE INDEX (storybus_saves_finished) WHERE {is_old} LIMIT {BATCH}"
-    );
-    while SystemClock.elapsed() < end {
-        let old = server.numbers(select.clone()).await?;
-        if old.is_empty() {
-            return Ok(false);
-        }
-        // IGNORE skips a row that a foreign key refers to. With the ids alone, MySQL would scan them all, and wait for locked rows.
-        let delete = format!(
-            "DELETE IGNORE storybus_saves FROM {BY_ID} WHERE id IN ({}) AND {is_old}; SELECT ROW_COUNT(); COMMIT",
-            list(lock_free_rows(server, &old, &is_old).await?)
-        );
-        match server.numbers(delete).await {
-            // A row that refers to one of these is locked, or a trigger forbids it. New saves must not wait for that.
-            Err(TableError::Unavailable(error) | TableError::Refused(error)) => {
-                tracing::warn!(
-                    error,
-                    "cannot delete old rows of storybus_saves, so they stay until a later try"
-                );
-                return server.query("ROLLBACK".to_owned()).await.map(|_| false);
-            }
-            Ok(deleted) if deleted.iter().all(|count| *count == 0) => return Ok(false),
-            deleted => drop(deleted?),
-        }
-    }
-    Ok(true)
 }
 
 /// The server gives the same error for a missing table and for a missing grant.
