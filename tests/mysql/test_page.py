@@ -47,6 +47,16 @@ def test_a_first_save_on_sqlite(vendor, bus):
     assert "Ferry strike" in run_script(vendor, client + block("first-save"))
 
 
+def test_the_published_article_is_valid_and_its_faults_are_named_together(desk):
+    article = json.loads(block("article.json"))
+    desk.save(article)
+    desk.save(article | {"author": "Ada", "tags": ["ferry"]})
+    desk.start()
+    assert desk.results()[0] == "delivered"
+    [(detail,)] = desk.vendor.sql("SELECT last_detail FROM storybus_saves WHERE id = 2")
+    assert "author" in detail and "/payload/tags/0" in detail
+
+
 @pytest.fixture(params=["PDO", "mysql", "mariadb"])
 def recipe(request, vendor):
     """Runs commands through the recipe, and returns whether each has committed."""

@@ -3,6 +3,7 @@
 import json
 import uuid
 
+import pytest
 from desk import REPEATED_TAG, gate, state
 from vendor import until
 
@@ -115,6 +116,28 @@ def test_a_forgotten_story_begins_again_after_a_reset(desk):
     assert desk.headlines() == ["Mistake", "Back"]
 
 
+def test_what_another_system_has_taken_down_stays_down(desk):
+    def invalidate(_):
+        return {"assets": [picture("court", "INVALIDATED")]}
+
+    court = picture("court") | {"evidential_position": "PRIMARY"}
+    for story in "known", "new-to-the-table":
+        desk.save(state("Accused", story, assets=[picture("court")]))
+    desk.start()
+    desk.results()
+    desk.vendor.operate("forget", "new-to-the-table", "--yes")
+    for story in "known", "new-to-the-table":
+        assert desk.change_as_legal(story, invalidate)
+        desk.save(state("Denied", story, assets=[court]))
+        desk.results()
+        assert desk.snapshots(story)[-1]["headline"] == "Denied"
+        assert desk.snapshots(story)[-1]["assets"][0]["status"] == "INVALIDATED"
+
+    assert desk.change_as_legal("known", lambda _: {"story_type": "KILLED", "headline": "Gone"})
+    desk.save(state("Named again", "known", story_type="ARCHIVED", assets=[court]))
+    assert desk.results()[-1] == "unchanged" and desk.headlines("known")[-1] == "Gone"
+
+
 def test_a_locked_row_and_a_referenced_old_one_stop_nothing(desk):
     vendor = desk.vendor
     for story in "kept", "old", "recent":
@@ -150,17 +173,28 @@ def test_a_kill_does_not_wait_for_a_locked_row_that_refers_to_an_old_save(desk):
         until(lambda: desk.headlines() == ["Live", "Gone"])
 
 
-def test_a_kill_goes_out_although_a_trigger_forbids_deleting_old_saves(desk):
+@pytest.mark.parametrize("body", ["SIGNAL SQLSTATE '45000'", "INSERT INTO gone VALUES (OLD.id)"])
+def test_a_kill_goes_out_although_a_trigger_keeps_the_old_saves(desk, body):
     desk.save(state("Done", "old"))
     desk.vendor.sql("UPDATE storybus_saves SET state = 'delivered', finished_at = 1")
-    desk.vendor.sql(
-        "CREATE TRIGGER keep BEFORE DELETE ON storybus_saves FOR EACH ROW SIGNAL SQLSTATE '45000'"
-    )
+    desk.vendor.sql(f"CREATE TRIGGER keep BEFORE DELETE ON storybus_saves FOR EACH ROW {body}")
     desk.save(state("Live"))
     desk.save(state("Gone", story_type="KILLED"))
     relay = desk.start()
     until(lambda: desk.headlines() == ["Live", "Gone"])
     assert "cannot delete old rows" in relay.log()
+
+
+def test_old_saves_are_deleted_behind_many_that_a_foreign_key_keeps(desk):
+    vendor = desk.vendor
+    vendor.sql(
+        "INSERT INTO storybus_saves (story_id, originating_system, state, finished_at) VALUES "
+        + ",".join(["('old', '{}', 'delivered', 1)"] * 700)
+    )
+    vendor.sql("CREATE TABLE notes (id BIGINT, FOREIGN KEY (id) REFERENCES storybus_saves (id))")
+    vendor.sql("INSERT INTO notes SELECT id FROM storybus_saves ORDER BY id LIMIT 600")
+    desk.start()
+    until(lambda: vendor.sql("SELECT COUNT(*) FROM storybus_saves") == [(600,)])
 
 
 def test_a_relay_goes_on_without_the_table_or_its_grant(desk):

@@ -327,7 +327,7 @@ impl StoryState {
                 rule: rule::STORY_TYPE_LEFT_TERMINAL,
                 text: format!(
                     "the story is {before}, and cannot become {after}: save it under a new story_id, or have \
-                     an operator reset it, and then forget it"
+                     an operator reset it, and then forget it (for storybus_saves, with `storybus outbox forget`)"
                 ),
             });
         }

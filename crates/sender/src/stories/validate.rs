@@ -8,6 +8,8 @@ use crate::envelope::MAX_BUS_MESSAGE;
 
 /// The deepest nesting that a bus takes.
 const MAX_DEPTH: usize = 128;
+/// Of how many faults after the first an error names the place.
+const MAX_FURTHER_FAULTS: usize = 5;
 
 /// Fails with [`SaveError::Violation`] for an envelope that any bus would refuse.
 ///
@@ -41,10 +43,16 @@ pub fn validate(envelope: &[u8]) -> Result<(), SaveError> {
         return violation(rule::MESSAGE_TOO_DEEP, "", text);
     }
     let refused = storybus_som::validate(document.root(), storybus_som::Options::default()).err();
-    match refused.into_iter().flatten().next() {
-        Some(first) => violation(&first.rule, first.path.unwrap_or_default(), first.message),
-        None => Ok(()),
-    }
+    let mut faults = refused.into_iter().flatten();
+    let Some(first) = faults.next() else {
+        return Ok(());
+    };
+    let further = Vec::from_iter(faults.filter_map(|it| it.path).take(MAX_FURTHER_FAULTS));
+    let text = match further.is_empty() {
+        true => first.message,
+        false => format!("{}. Further faults are at {}", first.message, further.join(", ")),
+    };
+    violation(&first.rule, first.path.unwrap_or_default(), text)
 }
 
 fn check_characters(document: &Document<'_>) -> Result<(), SaveError> {

@@ -50,7 +50,7 @@ pub(super) fn surplus(members: &Members<'_>, name: &str) -> String {
     let name = quoted(name);
     if members.patterns.is_empty() {
         return format!(
-            "the member {name} is not known here; remove it, or move it into `extensions` of the envelope, under a name such as `com.example.note`"
+            "the member {name} is not known here; remove it, or move it into `extensions` of the story or the envelope, under a name such as `com.example.note`"
         );
     }
     let mut out = format!("the member {name} is not allowed here; a name must match ");

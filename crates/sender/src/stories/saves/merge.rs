@@ -3,12 +3,14 @@
 //! It is a three-way merge. `base` is the program's last state, `ours` its present state, and `theirs` the payload
 //! of the story's last snapshot. If both sides have changed a value, ours wins.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use serde_json::Value;
 use storybus_protocol::StoryType;
 
 use crate::stories::state::{Members, WATCHED_LISTS, empty_form, invalidated_asset, text};
+
+const INVALIDATED: &str = "INVALIDATED";
 
 pub(super) fn story_type(payload: &Members) -> Option<StoryType> {
     StoryType::parse(text(payload, "story_type"))
@@ -19,6 +21,11 @@ pub(super) fn merge(base: &Members, ours: &Members, theirs: &Members) -> Members
     if has_ended(theirs) && !has_ended(ours) {
         // The builder refuses a live state of an ended story.
         return ours.clone();
+    }
+    let is_takedown = |payload| story_type(payload).is_some_and(StoryType::is_takedown);
+    if is_takedown(theirs) && !is_takedown(base) && !is_takedown(ours) {
+        // The program archives a story of whose takedown it does not know. Its text must not come back.
+        return theirs.clone();
     }
     let mut merged = Members::new();
     for name in names(ours, theirs) {
@@ -36,11 +43,32 @@ pub(super) fn merge(base: &Members, ours: &Members, theirs: &Members) -> Members
         };
         merged.extend(value.map(|value| (name.clone(), value)));
     }
-    let is_takedown = |payload| story_type(payload).is_some_and(StoryType::is_takedown);
+    if base.is_empty() {
+        keep_invalidations(&mut merged, theirs);
+    }
     if is_takedown(ours) && !is_takedown(theirs) {
         merged.insert("story_type".to_owned(), text(ours, "story_type").into());
     }
     merged
+}
+
+/// Without a last state, nothing shows that the program wants back an asset which another system has invalidated.
+fn keep_invalidations(merged: &mut Members, theirs: &Members) {
+    let assets = theirs
+        .get("assets")
+        .and_then(Value::as_array)
+        .into_iter()
+        .flatten();
+    let invalidated = assets.filter(|it| it["status"] == INVALIDATED);
+    let ids = HashSet::<_>::from_iter(invalidated.filter_map(|it| it["asset_id"].as_str()));
+    let own = merged
+        .get_mut("assets")
+        .and_then(Value::as_array_mut)
+        .into_iter()
+        .flatten();
+    for asset in own.filter(|it| it["asset_id"].as_str().is_some_and(|id| ids.contains(id))) {
+        asset["status"] = INVALIDATED.into();
+    }
 }
 
 fn names<'a>(ours: &'a Members, theirs: &'a Members) -> impl Iterator<Item = &'a String> {
@@ -81,7 +109,10 @@ fn with_keys<'a>(id: &str, entries: impl IntoIterator<Item = &'a Value>) -> Vec<
 /// Our entries in our order, and then those that only they have.
 fn merge_entries(id: &str, base: &[Value], ours: &[Value], theirs: &[Value]) -> Vec<Value> {
     // The builder writes the entries of lost assets again, in the same order as for the libraries' `save`.
-    let theirs = theirs.iter().filter(|it| !is_lost_asset(it) || base.contains(it));
+    let known = HashSet::<_>::from_iter(base.iter().map(|it| it[id].as_str()));
+    let theirs = theirs
+        .iter()
+        .filter(|it| !is_lost_asset(it) || known.contains(&it[id].as_str()));
     let (ours, theirs) = (with_keys(id, ours), with_keys(id, theirs));
     let [in_base, in_ours, in_theirs] =
         [with_keys(id, base), ours.clone(), theirs.clone()].map(HashMap::<_, _>::from_iter);
