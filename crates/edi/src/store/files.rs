@@ -4,6 +4,7 @@
 //! and back, the third list has the key of the first, although the partner needs it.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 
 use serde_json::{Value, json};
 use storybus_sender::message::PayloadHash;
@@ -11,7 +12,7 @@ use storybus_sender::outbox::extension::{Arg, Row};
 use storybus_sender::outbox::{Conn, Enqueued, State};
 use storybus_sender::{Key, Message};
 
-use super::search::index_file_name;
+use super::search::{FILE_NAME, FILE_PATH, index_file};
 use crate::checks::{Checks, content_key};
 use crate::document_name::file_name_in;
 use crate::error::Error;
@@ -48,15 +49,21 @@ impl StoredFile {
 }
 
 /// Enqueues a file that is no interchange. Returns its key too, if the outbox has it under another one.
-///
-/// `later` are the messages that follow it in its batch.
 pub(super) async fn enqueue(
     conn: &mut Conn<'_>,
     checks: &Checks,
     message: &Message,
-    later: &[Message],
+    path: Option<&Path>,
 ) -> Result<(Enqueued, Option<Key>), Error> {
-    let name = file_name_in(message.content_type.as_deref());
+    let name = file_name_in(message.content_type.as_deref()).map(|name| (FILE_NAME, name));
+    // A digest, because a path can be too long for an index.
+    let path = path.map(|it| {
+        (
+            FILE_PATH,
+            PayloadHash::of(it.as_os_str().as_encoded_bytes()).to_string(),
+        )
+    });
+    let sources = Vec::from_iter(path.into_iter().chain(name));
     let (enqueued, key) = match storybus_sender::enqueue(conn.reborrow(), message).await? {
         known @ Enqueued::Known { .. }
             if message.key.as_str() != content_key(&PayloadHash::of(&message.body)) =>
@@ -64,20 +71,12 @@ pub(super) async fn enqueue(
             return Ok((known, None));
         }
         known @ Enqueued::Known { id, .. } => {
-            if let Some(name) = &name
-                && let Some(newest) = newest_with_name(conn, message, name).await?
-            {
-                if newest.has_content_of(message) {
-                    return Ok(newest.into_known());
-                }
-                // A repeated `send a/invoice.xml b/invoice.xml` ends with what the partner has already.
-                let is_namesake = |it: &&Message| it.content_type == message.content_type;
-                if later
-                    .iter()
-                    .filter(is_namesake)
-                    .any(|it| newest.has_content_of(it))
+            // By their names alone, a repeated `send a/invoice.xml b/invoice.xml` would look like a feed.
+            for (kind, source) in &sources {
+                if let Some(newest) = newest_from(conn, message, (kind, source)).await?
+                    && newest.has_content_of(message)
                 {
-                    return Ok((known, None));
+                    return Ok(newest.into_known());
                 }
             }
             match newest_since(conn, message, id).await? {
@@ -88,9 +87,15 @@ pub(super) async fn enqueue(
         }
         new @ Enqueued::New { .. } => (new, None),
     };
-    if let Some(name) = name {
+    for (kind, source) in &sources {
         let key = key.as_ref().unwrap_or(&message.key).as_str();
-        index_file_name(conn, enqueued.id(), (message.target.as_str(), key), &name).await?;
+        index_file(
+            conn,
+            enqueued.id(),
+            (message.target.as_str(), key),
+            (kind, source),
+        )
+        .await?;
     }
     Ok((enqueued, key))
 }
@@ -105,7 +110,7 @@ async fn enqueue_reverted(
     let Message { target, key, .. } = message;
     if !checks.sends_reverted_files {
         let detail = format!(
-            "not sent: {target} has had these bytes as {key}, and another file since. If this is a copy, delete it. If the \
+            "not sent: an earlier file for {target} has the same bytes ({key}), and another one has come since. If this is a copy, delete it. If the \
              partner needs it, as a price list that returns to an earlier price, set send_reverted_files = true for \
              {target}, or use `storybus send --key`"
         );
@@ -120,19 +125,19 @@ async fn enqueue_reverted(
     Ok((enqueued, Some(message.key)))
 }
 
-/// The partner's newest message that has come under this name.
-async fn newest_with_name(
+/// The partner's newest message that has come under this name, or from this path.
+async fn newest_from(
     conn: &mut Conn<'_>,
     message: &Message,
-    name: &str,
+    (kind, source): (&str, &str),
 ) -> Result<Option<StoredFile>, Error> {
     let select = sql!(
         "SELECT id, key, state, payload_hash FROM sender_log WHERE id = (
             SELECT max(released) FROM edi_references
-            WHERE reference = $2 AND name = 'file' AND sender = '' AND recipient = '' AND target = $1 AND series = '')"
+            WHERE reference = $2 AND name = $3 AND sender = '' AND recipient = '' AND target = $1 AND series = '')"
     );
-    let name = name.replace('\0', "");
-    let args = [message.target.as_str(), &name].map(Arg::Text);
+    let source = source.replace('\0', "");
+    let args = [message.target.as_str(), &source, kind].map(Arg::Text);
     conn.row(select, &args)
         .await?
         .as_ref()

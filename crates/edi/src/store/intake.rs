@@ -1,5 +1,7 @@
 //! Enqueues interchanges with the checks of EDI.
 
+use std::path::{Path, PathBuf};
+
 use storybus_sender::outbox::{Conn, Enqueued};
 use storybus_sender::{Key, Message};
 
@@ -22,7 +24,7 @@ pub async fn enqueue<'c>(
     let mut conn = transaction.into().in_transaction();
     require_own_tables(&mut conn).await?;
     let Some(reservation) = verify(checks, message)? else {
-        return Ok(files::enqueue(&mut conn, checks, message, &[]).await?.0);
+        return Ok(files::enqueue(&mut conn, checks, message, None).await?.0);
     };
     savepoint(&mut conn).await?;
     let result = insert(&mut conn, checks, message, &reservation).await;
@@ -60,8 +62,7 @@ async fn insert(
 /// A verified message of a batch.
 struct Verified<'a> {
     message: &'a Message,
-    /// The messages after it.
-    later: &'a [Message],
+    path: Option<&'a Path>,
     /// `None`: it is no interchange.
     reservation: Option<Reservation>,
     is_known_file: bool,
@@ -72,7 +73,7 @@ impl Verified<'_> {
     async fn insert(&self, conn: &mut Conn<'_>, checks: &Checks) -> Result<(Enqueued, Option<Key>), Error> {
         match &self.reservation {
             Some(reservation) => Ok((insert(conn, checks, self.message, reservation).await?, None)),
-            None => files::enqueue(conn, checks, self.message, self.later).await,
+            None => files::enqueue(conn, checks, self.message, self.path).await,
         }
     }
 }
@@ -114,11 +115,22 @@ impl Store {
         checks: &Checks,
         messages: &mut [Message],
     ) -> Result<Vec<Enqueued>, (usize, Error)> {
+        self.enqueue_files(checks, messages, &[]).await
+    }
+
+    /// [`enqueue_together`](Self::enqueue_together) with the absolute path of each message's file. A file that
+    /// comes again from its path with the same bytes is a repetition, whatever came from other paths meanwhile.
+    pub async fn enqueue_files(
+        &self,
+        checks: &Checks,
+        messages: &mut [Message],
+        paths: &[Option<PathBuf>],
+    ) -> Result<Vec<Enqueued>, (usize, Error)> {
         let mut verified = Vec::with_capacity(messages.len());
         for (index, message) in messages.iter().enumerate() {
             verified.push(Verified {
                 message,
-                later: &messages[index + 1..],
+                path: paths.get(index).and_then(Option::as_deref),
                 reservation: verify(checks, message).map_err(|error| (index, error))?,
                 is_known_file: false,
             });

@@ -21,19 +21,29 @@ const UNRESERVED_READ: usize = 1_000;
 /// So many of the newest messages are searched for a name even if that is in no index.
 const NEWEST_NAMES: usize = 20_000;
 
-/// Stores a message's file name as a reference that collides with none, so that an index finds it.
-pub(crate) async fn index_file_name(
+/// The kinds of reference for a file's name, and for the digest of its path.
+pub(crate) const FILE_NAME: &str = "file";
+pub(crate) const FILE_PATH: &str = "file path";
+
+/// Stores a message's file name or path as a reference that collides with none, so that an index finds it.
+pub(crate) async fn index_file(
     conn: &mut Conn<'_>,
     id: i64,
     (target, key): (&str, &str),
-    name: &str,
+    (kind, name): (&str, &str),
 ) -> Result<(), Error> {
     let insert = sql!(
         "INSERT INTO edi_references (target, name, reference, sender, recipient, series, released, message_id, message_key)
-         VALUES ($1, 'file', $2, '', '', '', $3, $3, $4) ON CONFLICT DO NOTHING"
+         VALUES ($1, $5, $2, '', '', '', $3, $3, $4) ON CONFLICT DO NOTHING"
     );
     let name = name.replace('\0', "");
-    let args = [Arg::Text(target), Arg::Text(&name), Arg::Int(id), Arg::Text(key)];
+    let args = [
+        Arg::Text(target),
+        Arg::Text(&name),
+        Arg::Int(id),
+        Arg::Text(key),
+        Arg::Text(kind),
+    ];
     conn.run(insert, &args).await?;
     Ok(())
 }

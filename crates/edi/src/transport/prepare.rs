@@ -17,7 +17,7 @@ use crate::store::doubts::proof_of_arrival;
 use crate::store::originals::CorrectedDocuments;
 use crate::store::references::Reservation;
 use crate::store::requests::{NewRequest, Request, is_claimed};
-use crate::store::search::index_file_name;
+use crate::store::search::{FILE_NAME, index_file};
 use crate::wire_id::new_id_reason;
 use crate::{document_name, rule};
 
@@ -190,7 +190,7 @@ async fn insert(
         }
     }
     if let Some(name) = document_name::file_name_in(claimed.message.content_type) {
-        index_file_name(conn, claimed.id, (target.as_str(), key), &name).await?;
+        index_file(conn, claimed.id, (target.as_str(), key), (FILE_NAME, &name)).await?;
     }
     Request::insert(
         conn,

@@ -109,6 +109,17 @@ def test_a_send_of_several_files_can_be_repeated(hub, peer, request, database):
     assert len(peer.booked) == 4
 
 
+@pytest.mark.parametrize("is_feed", [False, True])
+def test_a_repeated_send_from_another_folder_is_no_return_to_earlier_content(hub, peer, is_feed):
+    hub.configure(any_file=True, send_reverted_files=is_feed)
+    for folder in "ab":
+        (hub.folder / folder).mkdir()
+        hub.write(f"{folder}/invoice.xml", f"<Invoice>{folder}</Invoice>".encode())
+    for folder in "abab":
+        hub.run(f"send --target acme {folder}/invoice.xml")
+    assert peer.booked == [b"<Invoice>a</Invoice>", b"<Invoice>b</Invoice>"]
+
+
 @pytest.mark.parametrize("seed", range(int(os.environ.get("STORYBUS_SEEDS", "2"))))
 def test_seeded_feeds(hub, peer, seed):
     """An accepted file is the newest of the partner or of its name, and no copy goes out."""

@@ -170,8 +170,12 @@ def test_a_clerk_finds_an_invoice_by_what_the_partner_says(hub, peer, outbox):
     peer.script = [lambda it: it.answer(status=400)]
     hub.write("May 17.edi", x12(1002, "IN", 810, ["BIG*20261005*INV-77~TDS*100"]))
     hub.run("send --target acme 'May 17.edi'", None)
-    for words in ["1002 --target acme", "INV-77", "'May 17.edi'"]:
+    for words in ["1002 --target acme", "000001002", "INV-77", "'May 17.edi'"]:
         assert json.loads(hub.run(f"outbox show {words} --json"))["key"] == "000001002"
     hub.run("outbox show INV-7", 3)
+    assert "summary.json" in hub.run("outbox evidence INV-77 --into dispute")
+    # A number can belong to several messages, so only a key changes one.
+    for verb in "resend", "confirm", "drop", "release":
+        assert "has the key 000001002" in hub.run(f"outbox {verb} INV-77 --target acme --yes", 3)
     listed = hub.run("outbox list --state parked")
     assert "INV-77" in listed and "May 17.edi" in listed

@@ -4,11 +4,11 @@ use clap::Args;
 use serde_json::{Map, Value, json};
 use storybus_edi::Store;
 use storybus_outbox_admin::{AdminError, OutboxAdmin, StoryTakedown};
-use storybus_sender::message::Key;
+use storybus_sender::message::{Key, Target};
 use storybus_sender::outbox::{OperatorError, Outbox};
 
 use super::show::{elsewhere, key, targets, with_key};
-use super::{Confirmation, TargetArgs};
+use super::{Confirmation, TargetArgs, search};
 use crate::exit::{self, Failure};
 use crate::output;
 use crate::output::json::plain;
@@ -79,14 +79,17 @@ impl Done {
     pub(super) async fn end(
         &mut self,
         outbox: &Outbox,
-        json: bool,
+        (target, json): (&Target, bool),
         (verb, what): (&str, &str),
     ) -> Result<u8, Failure> {
         if !self.unknown.is_empty()
             && let Ok(targets) = targets(outbox).await
         {
             for (position, typed) in &self.unknown {
-                let hint = elsewhere(&with_key(outbox, &targets, typed).await, verb);
+                let mut hint = elsewhere(&with_key(outbox, &targets, typed).await, verb);
+                if hint.is_none() {
+                    hint = search::key_hint(outbox, target, typed).await;
+                }
                 if let Value::String(message) = &mut self.not_done[*position]["message"] {
                     message.extend(hint);
                 }
@@ -143,7 +146,9 @@ pub(super) async fn drop(args: &DropArgs, outbox: &Outbox, json: bool) -> Result
         .iter()
         .map(|(key, it)| json!({"key": key.as_str(), "story_id": it.story_id, "story_type": it.story_type}));
     done.members.insert("takedowns".to_owned(), listed.collect());
-    let code = done.end(outbox, json, ("drop", "refused: dropped")).await?;
+    let code = done
+        .end(outbox, (&target, json), ("drop", "refused: dropped"))
+        .await?;
     for (key, takedown) in takedowns.iter().filter(|_| !json) {
         let warning = takedown_warning(key, takedown);
         output::note(&plain(&format!(
@@ -181,7 +186,8 @@ pub(super) async fn confirm(args: &ConfirmArgs, outbox: &Outbox, json: bool) -> 
     for (key, typed) in keys.iter().zip(&args.keys) {
         done.note(outbox, (key, typed), admin.confirm(&target, key, note).await)?;
     }
-    done.end(outbox, json, ("confirm", "delivered: confirmed")).await
+    done.end(outbox, (&target, json), ("confirm", "delivered: confirmed"))
+        .await
 }
 
 pub(super) async fn restored(yes: &Confirmation, outbox: &Outbox, json: bool) -> Result<u8, Failure> {

@@ -1,5 +1,6 @@
 //! `storybus outbox evidence`.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use anyhow::{Context as _, anyhow};
@@ -9,10 +10,10 @@ use storybus_edi::{Store, file_name};
 use storybus_sender::message::Key;
 use storybus_sender::outbox::{Entry, Outbox};
 
-use super::answers;
 use super::exchange::Exchange;
 use super::list::document;
 use super::show::{targets, with_key};
+use super::{answers, search};
 use crate::exit::{self, Failure};
 use crate::sender::edi;
 use crate::sender::settings::{self, failed, not_done};
@@ -28,7 +29,7 @@ or *-signed.gz.
 Example:
   storybus outbox evidence 4711 --into dispute")]
 pub(crate) struct EvidenceArgs {
-    /// Write the evidence of the message with this key
+    /// Write the evidence of the message with this key. For EDI, also a document's number, a control number or a file's name
     key: String,
     /// Name the partner, if several have a message with this key
     #[arg(long, value_name = "NAME")]
@@ -38,8 +39,13 @@ pub(crate) struct EvidenceArgs {
     into: Option<PathBuf>,
 }
 
-pub(super) async fn run(args: &EvidenceArgs, outbox: &Outbox, json: bool) -> Result<u8, Failure> {
-    let entry = find(args, outbox).await?;
+pub(super) async fn run(
+    args: &EvidenceArgs,
+    outbox: &Outbox,
+    carried: &str,
+    json: bool,
+) -> Result<u8, Failure> {
+    let entry = find(args, outbox, carried).await?;
     let (exchange, records) = (
         Exchange::of(outbox, &entry).await?,
         answers::read(outbox, &entry).await?,
@@ -133,23 +139,29 @@ async fn write_exchange(
     Ok(())
 }
 
-async fn find(args: &EvidenceArgs, outbox: &Outbox) -> Result<Entry, Failure> {
-    let key = Key::new(args.key.as_str()).map_err(Failure::unusable)?;
-    if let Some(target) = &args.target {
-        return outbox
-            .show(&settings::target(target)?, &key)
-            .await
-            .map_err(|error| not_done(outbox, &error));
-    }
-    let targets = targets(outbox).await.map_err(|error| failed(outbox, &error))?;
-    match &with_key(outbox, &targets, &args.key).await[..] {
-        [] => Err(Failure::new(
-            exit::REFUSED,
-            anyhow!("the outbox has no message {key}"),
-        )),
+/// The message with this key, or else with this number or name.
+async fn find(args: &EvidenceArgs, outbox: &Outbox, carried: &str) -> Result<Entry, Failure> {
+    let (text, target) = (
+        &args.key,
+        settings::target(args.target.as_deref().unwrap_or(settings::BUS))?,
+    );
+    let targets = match args.target {
+        Some(_) => BTreeSet::from([target.clone()]),
+        None => targets(outbox).await.map_err(|error| failed(outbox, &error))?,
+    };
+    match &with_key(outbox, &targets, text).await[..] {
+        [] => search::find(outbox, &target, text, ("evidence", carried))
+            .await?
+            .ok_or_else(|| {
+                let of_target = String::from_iter(args.target.iter().map(|name| format!(" for {name}")));
+                Failure::new(
+                    exit::REFUSED,
+                    anyhow!("the outbox has no message {text}{of_target}"),
+                )
+            }),
         [only] => Ok(only.clone()),
         [one, other, ..] => Err(Failure::unusable(format_args!(
-            "both {} and {} have a message {key}: choose with --target",
+            "both {} and {} have a message {text}: choose with --target",
             one.target, other.target
         ))),
     }

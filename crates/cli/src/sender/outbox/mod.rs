@@ -230,7 +230,7 @@ async fn ran(noun: &OutboxNoun) -> Result<u8, Failure> {
         OutboxVerb::Migrate { edi } => upkeep::migrate(&noun.outbox, &outbox, *edi, json).await,
         OutboxVerb::Number(args) => references::number(args, &outbox, json).await,
         OutboxVerb::Receipt(args) => receipt::run(args, &outbox, json).await,
-        OutboxVerb::Evidence(args) => evidence::run(args, &outbox, json).await,
+        OutboxVerb::Evidence(args) => evidence::run(args, &outbox, &carried, json).await,
         OutboxVerb::Release(args) => references::release(args, &outbox, json).await,
         OutboxVerb::Schema(_) => Ok(exit::DONE),
     };

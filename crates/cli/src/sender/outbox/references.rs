@@ -1,13 +1,14 @@
 //! `storybus outbox number` and `storybus outbox release`.
 
+use anyhow::anyhow;
 use clap::Args;
 use serde_json::json;
 use storybus_edi::{Error, ReleaseScope, Store};
-use storybus_outbox_admin::OutboxAdmin;
+use storybus_outbox_admin::{AdminError, OutboxAdmin, ReleaseRefusal};
 use storybus_sender::message::Key;
 use storybus_sender::outbox::{ArrivalStatus, Outbox};
 
-use super::Confirmation;
+use super::{Confirmation, search};
 use crate::exit::{self, Failure};
 use crate::output;
 use crate::sender::settings::action_failed;
@@ -114,7 +115,17 @@ pub(super) async fn release(args: &ReleaseArgs, outbox: &Outbox, json: bool) -> 
         (false, []) => ReleaseScope::Rejected,
         (false, numbers) => ReleaseScope::Documents(numbers),
     };
-    let released = admin.release(&target, &key, scope).await.map_err(failed)?;
+    let released = match admin.release(&target, &key, scope).await {
+        Err(error @ AdminError::NotReleased(ReleaseRefusal::NothingReserved(..))) => {
+            let (hint, mut failure) = (
+                search::key_hint(outbox, &target, key.as_str()).await,
+                failed(error),
+            );
+            failure.error = anyhow!("{}{}", failure.error, hint.unwrap_or_default());
+            return Err(failure);
+        }
+        released => released.map_err(failed)?,
+    };
     if json {
         output::value(
             &json!({"released": released.references, "documents": released.documents, "kept": released.kept}),

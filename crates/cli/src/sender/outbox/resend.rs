@@ -143,7 +143,10 @@ pub(super) async fn run(
             resend.done.members.insert(name.to_owned(), value);
         }
     }
-    let code = resend.done.end(outbox, json, ("resend", "pending again")).await?;
+    let code = resend
+        .done
+        .end(outbox, (&resend.target, json), ("resend", "pending again"))
+        .await?;
     if json {
         return Ok(code);
     }

@@ -14,12 +14,30 @@ use crate::sender::settings::{self, BUS, not_done};
 /// How many of several matching messages are named.
 const NAMED: usize = 20;
 
+/// What follows the error of a command that changes a message, if it was given a number or a name in place of the key.
+pub(super) async fn key_hint(outbox: &Outbox, target: &Target, text: &str) -> Option<String> {
+    let found = find(outbox, target, text, ("show", "")).await;
+    let (text, flag) = (quoted(text), flag(target.as_str()));
+    match found {
+        Ok(None) => None,
+        Ok(Some(entry)) if quoted(&entry.key) == text => None,
+        Ok(Some(entry)) => Some(format!(
+            "; this command needs the key, and the message to {} with the number or name {text} has the key {}",
+            entry.target,
+            quoted(&entry.key)
+        )),
+        Err(several) => (several.code == exit::REFUSED).then(|| {
+            format!("; this command needs the key, which `storybus outbox show {text}{flag}` finds")
+        }),
+    }
+}
+
 /// The one message with this number or file name. The default target, the bus, stands for every partner.
 pub(super) async fn find(
     outbox: &Outbox,
     target: &Target,
     text: &str,
-    carried: &str,
+    (verb, carried): (&str, &str),
 ) -> Result<Option<Entry>, Failure> {
     let mut found = match Store::new(outbox.clone()).search(text).await {
         Err(Error::NoTables) => Vec::new(),
@@ -41,7 +59,7 @@ pub(super) async fn find(
     let commands = entries.iter().map(|entry| {
         let (key, target) = (quoted(&entry.key), flag(&entry.target));
         let (state, enqueued) = (entry.state, time(entry.enqueued_at));
-        format!("\n  storybus outbox show {key}{target}{carried}  # {state}, enqueued {enqueued}")
+        format!("\n  storybus outbox {verb} {key}{target}{carried}  # {state}, enqueued {enqueued}")
     });
     let commands: String = commands.collect();
     let count = found.len();

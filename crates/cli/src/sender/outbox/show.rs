@@ -68,15 +68,21 @@ fn print_payload(bytes: &[u8], entry: &Entry) -> Result<u8, Failure> {
 /// The message with this key, or else with this number or name.
 async fn find(args: &ShowArgs, outbox: &Outbox, carried: &str) -> Result<Entry, Failure> {
     let target = settings::target(&args.target.target)?;
+    let search = search::find(outbox, &target, &args.key, ("show", carried));
     let not_found = match key(&args.key, &target) {
         Err(invalid) => invalid,
         Ok(key) => match outbox.show(&target, &key).await {
             Ok(entry) => return Ok(entry),
             Err(error @ OperatorError::NotFound { .. }) => {
                 let targets = targets(outbox).await.unwrap_or_default();
-                match elsewhere(&with_key(outbox, &targets, &args.key).await, "show") {
+                let others = with_key(outbox, &targets, &args.key).await;
+                match elsewhere(&others, "show") {
+                    // A control number is often its message's key too.
                     Some(hint) if target.as_str() == settings::BUS => {
-                        return Err(Failure::new(exit::REFUSED, anyhow!("{error}{hint}")));
+                        let found = search.await.ok().flatten();
+                        return found
+                            .filter(|it| matches!(&others[..], [only] if only.id == it.id))
+                            .ok_or_else(|| Failure::new(exit::REFUSED, anyhow!("{error}{hint}")));
                     }
                     Some(hint) => Failure::new(exit::REFUSED, anyhow!("{error}{hint}")),
                     None => not_done(outbox, &error),
@@ -85,9 +91,7 @@ async fn find(args: &ShowArgs, outbox: &Outbox, carried: &str) -> Result<Entry, 
             Err(error) => return Err(not_done(outbox, &error)),
         },
     };
-    search::find(outbox, &target, &args.key, carried)
-        .await?
-        .ok_or(not_found)
+    search.await?.ok_or(not_found)
 }
 
 pub(super) async fn run(args: &ShowArgs, outbox: &Outbox, carried: &str, json: bool) -> Result<u8, Failure> {

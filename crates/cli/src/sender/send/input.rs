@@ -28,6 +28,8 @@ const KEPT_BYTES: usize = 16 * 1024 * 1024;
 pub(super) struct Portion {
     names: Vec<String>,
     messages: Vec<Message>,
+    /// For a portion of files, the real path of each regular one.
+    paths: Vec<Option<PathBuf>>,
     bytes: usize,
 }
 
@@ -48,6 +50,10 @@ impl Portion {
 
     pub(super) fn messages_mut(&mut self) -> &mut [Message] {
         &mut self.messages
+    }
+
+    pub(super) fn paths(&self) -> &[Option<PathBuf>] {
+        &self.paths
     }
 
     pub(super) fn name(&self, place: usize) -> &str {
@@ -144,6 +150,9 @@ impl Input {
                         return Err(unusable(&name, "it was changed since it was checked"));
                     }
                     portion.push(name, message);
+                    portion
+                        .paths
+                        .push(file.path.canonicalize().ok().filter(|it| it.is_file()));
                 }
                 Ok((!portion.messages.is_empty()).then_some(portion))
             }

@@ -267,12 +267,12 @@ impl Sending {
     }
 
     async fn enqueue(&mut self, mut portion: Portion) -> Result<(), Failure> {
-        let mut tries = 0;
+        let (mut tries, paths) = (0, portion.paths().to_vec());
         let enqueued = loop {
             let messages = portion.messages_mut();
             let result = match self.edi.as_ref().and_then(|partner| partner.checks()) {
                 None => self.outbox.enqueue_together(messages).await,
-                Some(checks) => match self.store.enqueue_together(checks, messages).await {
+                Some(checks) => match self.store.enqueue_files(checks, messages, &paths).await {
                     Ok(enqueued) => Ok(enqueued),
                     Err((place, storybus_edi::Error::Enqueue(error))) => Err((place, error)),
                     Err((place, error)) => return Err(edi::failed(portion.name(place), &error)),
