@@ -129,6 +129,10 @@ impl AppliedEntry {
         self.listing = Listing::Removed;
     }
 
+    fn is_namesake_of(&self, other: &Self) -> bool {
+        (self.parent, self.kind, &self.name) == (other.parent, other.kind, &other.name)
+    }
+
     /// No entry of a file means it from now on, and the next start drops it.
     fn forget(&mut self) {
         (self.name, self.listing, self.disabled_as) = (String::new(), Listing::Elsewhere, None);
@@ -233,7 +237,7 @@ impl Applied {
     }
 
     /// Notes entries that were applied. `served` is the record of the start's file as it is now. Only an entry that it
-    /// has is disabled when a later start misses it.
+    /// has is disabled when a later start misses it. Where another file differs from it, that counts as an admin's change.
     pub fn note(&mut self, done: Vec<Done>, served: &Self) {
         let (mut places, served) = (self.places_by_id(), Listed::in_file(served));
         for Done {
@@ -246,7 +250,21 @@ impl Applied {
             entry.parent = tenant.and_then(|id| places.get(&id).copied());
             let index = *places.entry(id).or_insert(self.entries.len());
             let old = self.entries.get(index).cloned();
-            let is_served = served.has(&entry, entry.parent.map(|parent| &self.entries[parent]));
+            let in_file = served.find(&entry, entry.parent.map(|parent| &self.entries[parent]));
+            let is_served = in_file.is_some();
+            // An admin may have deleted its client, and created it again.
+            let namesake = || {
+                self.entries
+                    .iter()
+                    .find(|it| it.is_namesake_of(&entry) && !has_fixed_id)
+            };
+            if let Some(last) = old
+                .as_ref()
+                .or_else(namesake)
+                .filter(|it| it.listing == Listing::InFile)
+            {
+                entry.settings = settings_after_apply(last, &entry, in_file);
+            }
             let was_served = old.as_ref().is_some_and(|old| old.listing == Listing::InFile);
             entry.listing = match is_served || was_served {
                 true => Listing::InFile,
@@ -271,12 +289,10 @@ impl Applied {
 
     /// The entry's name means another client now: an admin has deleted or renamed the one that it meant.
     fn forget_namesakes(&mut self, entry: &AppliedEntry) {
-        let is_namesake =
-            |it: &AppliedEntry| (it.parent, it.kind, &it.name) == (entry.parent, entry.kind, &entry.name);
         while let Some(index) = self
             .entries
             .iter()
-            .position(is_namesake)
+            .position(|it| it.is_namesake_of(entry))
             .filter(|_| !entry.name.is_empty())
         {
             self.entries[index].forget();
@@ -315,6 +331,21 @@ impl Applied {
     }
 }
 
+/// The digests for an entry of the start's file. A setting keeps its last one, unless it was applied as that file has it now.
+fn settings_after_apply(
+    last: &AppliedEntry,
+    applied: &AppliedEntry,
+    in_file: Option<&AppliedEntry>,
+) -> BTreeMap<String, String> {
+    let keys = last.settings.keys().chain(applied.settings.keys());
+    let digests = keys.filter_map(|key| {
+        let is_as_in_file = in_file.is_some_and(|it| it.settings.get(key) == applied.settings.get(key));
+        let source = if is_as_in_file { applied } else { last };
+        Some((key.clone(), source.settings.get(key)?.clone()))
+    });
+    digests.collect()
+}
+
 /// How a file says which workspace or client it means.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 enum Reference<'a> {
@@ -323,7 +354,7 @@ enum Reference<'a> {
 }
 
 /// The entries of a file, each with its workspace.
-struct Listed<'a>(HashSet<(Reference<'a>, Option<Reference<'a>>)>);
+struct Listed<'a>(HashMap<(Reference<'a>, Option<Reference<'a>>), &'a AppliedEntry>);
 
 impl<'a> Listed<'a> {
     fn in_file(file: &'a Applied) -> Self {
@@ -333,20 +364,22 @@ impl<'a> Listed<'a> {
         };
         let with_workspace =
             |it: &'a AppliedEntry| (reference(it), it.parent.map(|at| reference(&file.entries[at])));
-        Self(file.entries.iter().map(with_workspace).collect())
+        Self(file.entries.iter().map(|it| (with_workspace(it), it)).collect())
     }
 
-    fn has(&self, entry: &AppliedEntry, workspace: Option<&AppliedEntry>) -> bool {
+    fn find<'b>(
+        &'b self,
+        entry: &'b AppliedEntry,
+        workspace: Option<&'b AppliedEntry>,
+    ) -> Option<&'b AppliedEntry> {
         fn references(it: &AppliedEntry) -> [Reference<'_>; 2] {
             let id = it.id.as_deref().unwrap_or_default();
             [Reference::Id(id), Reference::Name(it.kind, &it.name)]
         }
         let workspaces = workspace.map_or([None; 2], |it| references(it).map(Some));
-        let is_listed = |own| {
-            workspaces
-                .iter()
-                .any(|workspace| self.0.contains(&(own, *workspace)))
-        };
-        references(entry).into_iter().any(is_listed)
+        let mut keys = references(entry)
+            .into_iter()
+            .flat_map(|own| workspaces.map(|it| (own, it)));
+        keys.find_map(|key| self.0.get(&key)).map(|it| &**it)
     }
 }

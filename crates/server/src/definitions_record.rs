@@ -62,7 +62,7 @@ pub(crate) async fn disable_removed(
         tracing::warn!(
             name,
             id,
-            "disabled a client whose entry has left the definitions; delete it, or put its entry back"
+            "disabled a client whose entry has left the definitions; put its entry back, enable it if another file has it now, or delete it"
         );
         entry.disabled_as = client_of(bus, entry).await?.map(|it| it.times_disabled);
     }

@@ -415,13 +415,14 @@ fn a_renamed_entry_gets_each_message_once() {
     done(&home, &["apply", "other.toml"]);
     bus.kill();
     let bus = serve(&home, &flags);
-    assert_eq!(names(&home, "consumers"), ["order"]);
+    assert_eq!(names(&home, "consumers"), ["other"]);
+    assert!(!is_disabled(&home, "consumers", "other"));
     bus.kill();
 
     save(&home, FILE.replace("rundown", "desk"));
     let _bus = serve(&home, &flags);
     assert_eq!(
-        ["order", "desk"].map(|it| is_disabled(&home, "consumers", it)),
+        ["other", "desk"].map(|it| is_disabled(&home, "consumers", it)),
         [true, false]
     );
 }
@@ -439,6 +440,33 @@ fn the_last_admin_may_leave_the_file() {
     let bus = serve(&home, &["--definitions", &file]);
     bus.connect().log_in("o-chief", "chief-secret");
     logged(&home, "stays enabled");
+}
+
+#[test]
+fn what_another_file_has_applied_outlasts_a_start_with_the_unchanged_one() {
+    let home = Home::new();
+    let file = save(&home, FILE);
+    let bus = serve(&home, &["--definitions", &file]);
+    let other = FILE
+        .replace("[\"demo-ncs\"]", "['moved']")
+        .replace("\"rundown\"", "'rundown', topic_prefixes = ['som.story.sport']");
+    std::fs::write(home.path("other.toml"), other).unwrap();
+    done(&home, &["apply", "other.toml"]);
+    // The start's file conflicts with this producer.
+    done(
+        &home,
+        &[
+            "producers",
+            "create",
+            "heir",
+            "--system-id=demo-ncs",
+            "--message-type=*",
+        ],
+    );
+    bus.kill();
+    let _bus = serve(&home, &["--definitions", &file]);
+    let rundown = json(&home, &["consumers", "show", "rundown"]);
+    assert_eq!(rundown["topic_prefixes"], json!(["som.story.sport"]));
 }
 
 #[test]

@@ -110,6 +110,12 @@ impl World {
         }
     }
 
+    /// It changes nothing on the bus, and so nothing of what a start must do.
+    fn apply_export(&self) {
+        std::fs::write(self.home.path("export.toml"), done(&self.home, &["export"])).unwrap();
+        done(&self.home, &["apply", "export.toml"]);
+    }
+
     /// `None` deletes the partner.
     fn administer(&mut self, index: usize, members: Option<&Value>, is_bar: bool) {
         let Some((path, before)) = self.consumer(PARTNERS[index]) else {
@@ -208,6 +214,10 @@ fn simulate(seed: u64) {
                     .steps
                     .push(format!("admin {}: {members:?}", PARTNERS[index]));
                 world.administer(index, members.as_ref(), *is_bar);
+                if index > 0 {
+                    world.steps.push("apply an export".to_owned());
+                    world.apply_export();
+                }
             }
             _ => {
                 world.steps.push("restart".to_owned());
