@@ -137,6 +137,11 @@ impl Pending {
             .value(":abandoned", n(self.at.minus(ABANDONED_AFTER).0))
     }
 
+    /// A conditional put of the item. It succeeds only if there is none.
+    pub(crate) fn begin_first(&self) -> Action {
+        Action::put(self.item()).when("attribute_not_exists(pk)")
+    }
+
     /// An unconditional put of the item, which takes the lock from any other holder.
     pub(crate) fn insist(&self) -> Action {
         Action::put(self.item())

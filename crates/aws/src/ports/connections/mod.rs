@@ -16,6 +16,7 @@ use crate::Aws;
 use crate::dynamodb::item::{Attributes as _, Item};
 use crate::dynamodb::keys;
 use crate::dynamodb::query::Range;
+use crate::dynamodb::writes::Action;
 use crate::pending::{Doing, Pending, Whose};
 use crate::ports::workspaces::is_unknown;
 use crate::push_sources::PushSources;
@@ -171,18 +172,19 @@ impl DynamoConnections {
     /// Updates a consumer's AWS resources, and then stores its new settings.
     async fn change(
         &self,
-        pending: &Pending,
+        (pending, is_takeover): (&Pending, bool),
         before: &Connection,
         connection: &Connection,
         audit: &AuditEntry,
     ) -> Result<(), RegistryError> {
         // The archiver's copies can overtake SNS, so a change that leaves the subscription alone asks for none.
+        // An abandoned change may have left a filter there that was never stored.
         let wanted = in_force(connection);
         let keeps_filter = matches!(
             (&in_force(before).role, &wanted.role),
             (Role::Consumer(before), Role::Consumer(wanted)) if before.filter == wanted.filter
         );
-        match keeps_filter && self.aws.is_subscribed(connection).await.map_err(refused)? {
+        match keeps_filter && !is_takeover && self.aws.is_subscribed(connection).await.map_err(refused)? {
             true => self.aws.change_resources(&wanted, false).await.map_err(refused)?,
             false => self.apply(connection).await?,
         }
@@ -207,8 +209,13 @@ impl DynamoConnections {
             self.let_go(connection, late).await;
             return Ok(());
         };
-        let pending = self.begin(whose).await?.ok_or(RegistryError::Changed)?;
-        let changed = self.change(&pending, before, connection, audit).await;
+        let (pending, is_takeover) = match self.lock(whose.clone(), Pending::begin_first).await? {
+            Some(pending) => (pending, false),
+            None => (self.begin(whose).await?.ok_or(RegistryError::Changed)?, true),
+        };
+        let changed = self
+            .change((&pending, is_takeover), before, connection, audit)
+            .await;
         if let Err(error) = &changed
             && !is_unknown(error)
             && let Err(error) = self.restore(&pending).await
@@ -249,9 +256,17 @@ impl DynamoConnections {
     /// Locks a consumer's or workspace's AWS resources for a change, by writing a `PENDING` item.
     /// Returns `None` if another process holds the lock.
     pub(crate) async fn begin(&self, whose: Whose) -> Result<Option<Pending>, RegistryError> {
+        self.lock(whose, Pending::begin).await
+    }
+
+    async fn lock(
+        &self,
+        whose: Whose,
+        put: fn(&Pending) -> Action,
+    ) -> Result<Option<Pending>, RegistryError> {
         let pending = self.pending(whose, Doing::Changing);
         let mut plan = Plan::default();
-        plan.add_or(pending.begin(), |_| RegistryError::Changed);
+        plan.add_or(put(&pending), |_| RegistryError::Changed);
         match plan.commit(&self.aws, &pending.token).await {
             Ok(()) => Ok(Some(pending)),
             Err(RegistryError::Changed) => Ok(None),

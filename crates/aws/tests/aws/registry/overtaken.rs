@@ -4,10 +4,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use storybus_core::domain::connection::Role;
 use storybus_core::ports::workspaces::RegistryError;
+use storybus_core::ports::{Clock as _, Connections as _};
 
 use super::gate::{Fate, Gate};
-use super::{LATER, World};
+use super::{LATER, World, engine, sample};
 
 /// After this time, the lock of a change counts as abandoned.
 const LOCK: Duration = Duration::from_mins(2);
@@ -27,6 +29,28 @@ impl World {
         }
         world.clock.advance(LATER);
         world
+    }
+
+    /// That of the subscription of `c1`.
+    async fn filter_policy(&self) -> String {
+        let sns = aws_sdk_sns::Client::new(&engine::shared());
+        let mut topics = self.resources("").await.into_iter();
+        let topic = topics.find(|it| it.starts_with("arn:")).unwrap();
+        let listed = sns
+            .list_subscriptions_by_topic()
+            .topic_arn(topic)
+            .send()
+            .await
+            .unwrap();
+        let own = listed
+            .subscriptions()
+            .iter()
+            .find(|it| it.endpoint().unwrap().contains("-c1"));
+        let read = sns
+            .get_subscription_attributes()
+            .subscription_arn(own.unwrap().subscription_arn().unwrap());
+        let mut attributes = read.send().await.unwrap().attributes.unwrap();
+        attributes.remove("FilterPolicy").unwrap_or_default()
     }
 
     async fn holding(&self, text: &'static str) -> Gate {
@@ -52,6 +76,33 @@ async fn a_change_waits_while_the_sweep_settles_an_earlier_one() {
     );
     world.change_consumer(&world.aws, "1").await.unwrap();
     assert_eq!(world.visibility("1").await, "77");
+}
+
+#[tokio::test]
+async fn a_change_removes_the_filter_that_an_abandoned_one_has_left() {
+    let world = World::new().await;
+    world.make_workspace(&world.aws, "1").await.unwrap();
+    world.make_consumer(&world.aws, "1").await.unwrap();
+    let gate = world.holding("PutMetricAlarm").await;
+    let aws = world.gated(&gate);
+    tokio::select! {
+        answer = world.change_consumer(&aws, "1") => unreachable!("it has ended: {answer:?}"),
+        () = gate.died() => world.clock.advance(LATER),
+    }
+    assert!(world.filter_policy().await.contains("a.b"));
+
+    let mut consumer = world.consumer("1");
+    consumer.version = 2;
+    if let Role::Consumer(role) = &mut consumer.role {
+        role.visibility_seconds = 88;
+    }
+    let audit = sample::audit("consumer.update", &["1"], world.clock.now());
+    world
+        .connections(&world.aws)
+        .update(&consumer, &audit)
+        .await
+        .unwrap();
+    assert!(!world.filter_policy().await.contains("a.b"));
 }
 
 #[tokio::test]
