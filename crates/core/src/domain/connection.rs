@@ -158,7 +158,7 @@ impl Connection {
             return false;
         };
         let mut former = consumer.former_filters.iter();
-        passes(&consumer.filter) || former.any(|former| former.filter.as_ref().is_none_or(&passes))
+        passes(&consumer.filter) || former.any(|former| former.widest().is_none_or(&passes))
     }
 
     /// The pause of a consumer, if it is known.
@@ -454,12 +454,24 @@ pub struct FormerFilter {
     pub until: Millis,
     /// `None` when it is not kept any more.
     pub filter: Option<Filter>,
+    /// In place of the filters that are not kept: one that passes all that any of them passed. `None` passes everything.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub union: Option<Filter>,
+}
+
+impl FormerFilter {
+    /// `None` if it may have passed everything.
+    fn widest(&self) -> Option<&Filter> {
+        self.filter.as_ref().or(self.union.as_ref())
+    }
 }
 
 /// How many former filters of a consumer are kept.
 const MOST_FORMER_FILTERS: usize = 20;
 /// How many bytes of texts they may have together, so that an entry of the registry stays small.
 const MOST_FORMER_BYTES: usize = 32 * 1024;
+/// The same for the union of those that are not kept.
+const MOST_UNION_BYTES: usize = 8 * 1024;
 
 impl Consumer {
     /// How long a message may be in its hands without a fault: two visibility timeouts. A push has at
@@ -481,6 +493,7 @@ impl Consumer {
         self.former_filters.push(FormerFilter {
             until: now,
             filter: Some(former),
+            union: None,
         });
         let mut bytes = 0;
         let kept = self.former_filters.iter().rev().take(MOST_FORMER_FILTERS);
@@ -490,17 +503,25 @@ impl Consumer {
         });
         let forgotten = self.former_filters.len() - kept.count();
         if let Some(last) = forgotten.checked_sub(1) {
+            let mut filters = self.former_filters[..forgotten].iter().map(FormerFilter::widest);
+            let first = filters.next().flatten().cloned();
+            let union = filters.fold(first, |union, filter| Some(union?.union(filter?)));
             self.former_filters.drain(..last);
             self.former_filters[0].filter = None;
+            self.former_filters[0].union = union.filter(|it| it.bytes() <= MOST_UNION_BYTES);
         }
     }
 
-    /// Whether a filter that it had at some time from `from` to `to` matches a message, or is forgotten.
+    /// Whether a filter that it had at some time from `from` to `to` may match a message.
     #[must_use]
     pub fn may_have_taken(&self, attributes: &Attributes, from: Millis, to: Millis) -> bool {
         let changes = self.former_filters.iter().map(|former| former.until);
         let mut times = changes.filter(|at| (from..to).contains(at)).chain([to]);
-        times.any(|at| self.took(attributes, at, Duration::ZERO) != Some(false))
+        times.any(|at| {
+            let former = self.former_filters.iter().find(|former| at <= former.until);
+            let filter = former.map_or(Some(&self.filter), FormerFilter::widest);
+            filter.is_none_or(|it| it.matches(attributes))
+        })
     }
 
     /// Whether the filter matched a message when it was published. `None` if that is unknown. A new

@@ -62,6 +62,24 @@ impl Filter {
         (!is_wanted).then_some(FilterList::Sources)
     }
 
+    /// A filter that passes at least what one of the two passes.
+    #[must_use]
+    pub(crate) fn union(self, other: &Self) -> Self {
+        fn joined<T: Clone + PartialEq>(mut own: Vec<T>, other: &[T]) -> Vec<T> {
+            if own.is_empty() || other.is_empty() {
+                return Vec::new();
+            }
+            own.retain(|it| !other.contains(it));
+            own.extend_from_slice(other);
+            own
+        }
+        Self {
+            message_types: joined(self.message_types, &other.message_types),
+            topic_prefixes: joined(self.topic_prefixes, &other.topic_prefixes),
+            sources: joined(self.sources, &other.sources),
+        }
+    }
+
     /// Whether its types allow anything but snapshots.
     pub fn takes_events(&self) -> bool {
         let is_snapshot =

@@ -165,6 +165,47 @@ fn a_partner_learns_of_no_story_that_began_after_its_filter_was_narrowed() {
 }
 
 #[test]
+fn an_often_edited_filter_brings_the_kills_of_its_own_stories_and_no_others() {
+    let world = World::new();
+    let mut room = world.room();
+    let partner = json!({"name": "partner", "topic_prefixes": [SPORT]});
+    room.consumer = world.client(&room.of_tenant("consumers"), partner);
+    world.accept(&room, &snapshot(1, 1, "ACTIVE", SPORT));
+    world.accept(&room, &snapshot(2, 1, "ACTIVE", LEGAL));
+    assert_eq!(world.drain(&room).len(), 1);
+    for club in 0..25 {
+        change(
+            &world,
+            &room,
+            json!({"topic_prefixes": [format!("som.story.club{club}")]}),
+        );
+    }
+    for story in [1, 2] {
+        world.accept(&room, &snapshot(story, 2, "KILLED", LEGAL));
+    }
+    round(&world);
+    let stories = Vec::from_iter(
+        world
+            .drain(&room)
+            .iter()
+            .map(|it| it["payload"]["story_id"].clone()),
+    );
+    assert_eq!(stories, ["story-1"]);
+}
+
+#[test]
+fn the_late_archiving_of_a_spiked_draft_calls_no_operator() {
+    let (mut world, mut room) = sports_site();
+    world.accept(&room, &snapshot(2, 1, "SPIKED", SPORT));
+    world.drain(&room);
+    round(&world);
+    pass(&mut world, &mut room, 20 * DAY);
+    world.accept(&room, &snapshot(2, 2, "ARCHIVED", SPORT));
+    round(&world);
+    assert_eq!(missing(&world, &room), []);
+}
+
+#[test]
 fn an_interrupted_kill_arrives_blank_after_its_window() {
     let (mut world, room) = sports_site();
     let mute = world.with(|ports| ports.topic = Arc::new(Mute));

@@ -18,7 +18,7 @@ fn a_released_memo_is_read_whole() {
             // The bus no longer reads it.
             ["recovered", ..] => continue,
             // `storybus-inspect` tests its own.
-            ["traffic" | "depth" | "restricted-stories", ..] => continue,
+            ["traffic" | "depth" | "notices" | "restricted-stories", ..] => continue,
             [kind, ..] if kind.starts_with("story-index-") => continue,
             ["resend", ..] => rewritten::<ResendReport>,
             ["reordered-events", ..] => rewritten::<ReorderSearch>,

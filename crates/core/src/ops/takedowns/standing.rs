@@ -287,8 +287,9 @@ impl Bus {
             }
             _ => Stage::NeedsBlank { job: None },
         };
+        // An archiving can bring the story to a consumer weeks after the takedown, which it did not lack until then.
         let since = match stage {
-            Stage::Queued(_) => story.at(),
+            Stage::Queued(_) if !story.is_archived() => story.at(),
             _ => self.ports.clock.now(),
         };
         Lacking::new(since, stage)
