@@ -148,6 +148,11 @@ class Newsroom:
             self.settle(consumer, "ack", received)
         return envelopes
 
+    def drain_published(self, consumer: str) -> list[Json]:
+        """Without the blank takedown that the bus may send meanwhile for an interrupted kill."""
+        envelopes = self.drain(consumer)
+        return [it for it in envelopes if it["originating_system"]["system_id"] != "storybus"]
+
     def finish(self, job: Json) -> None:
         path = f"jobs/{job['job_id']}"
         wait_for(path, lambda: self.admin(path)["state"] in ("done", "failed", "cancelled"))

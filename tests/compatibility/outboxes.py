@@ -98,6 +98,19 @@ class Hub:
         assert self.received() == sorted(before + new), self.received()
 
 
+def dump_postgres(address: str) -> str:
+    dump = subprocess.check_output([servers.postgres_program("pg_dump"), address], text=True)
+    # Only recent versions of psql know these lines.
+    return re.sub(r"(?m)^\\(un)?restrict .*\n", "", dump)
+
+
+def psql(address: str, *scripts: str) -> list[str]:
+    """Runs each `--file` or `--command` in a session of its own. Returns the lines they print."""
+    command = [str(servers.postgres_program("psql")), address, "-XqAt", "--set=ON_ERROR_STOP=1"]
+    printed = (subprocess.check_output([*command, script], text=True) for script in scripts)
+    return "".join(printed).splitlines()
+
+
 def record(program: Program) -> tuple[dict[str, Any], list[Path]]:
     """Fills both outboxes. Returns the operator's view of each, and the files to keep."""
     for name, ours, theirs, file in [
@@ -111,10 +124,7 @@ def record(program: Program) -> tuple[dict[str, Any], list[Path]]:
     with servers.postgres("owner") as server:
         address = f"{server}/postgres"
         shown["postgres"] = Hub(program, address, "postgres").fill()
-        dump = subprocess.check_output([servers.postgres_program("pg_dump"), address], text=True)
-        # Only recent versions of psql know these lines.
-        dump = re.sub(r"(?m)^\\(un)?restrict .*\n", "", dump)
-        (program.folder / DUMP).write_text(dump, "utf-8")
+        (program.folder / DUMP).write_text(dump_postgres(address), "utf-8")
     patterns = ["edi-*", "inbox-*", "*.key", "*.crt", "partners.toml", "acme.toml"]
     return shown, [path for pattern in patterns for path in program.folder.glob(pattern)]
 
@@ -134,7 +144,5 @@ def edi_on_postgres(program: Program, stored: Any) -> None:
     """An outbox with EDI on PostgreSQL opens whole."""
     with servers.postgres("owner") as server:
         address = f"{server}/postgres"
-        for script in [f"--file={program.folder / DUMP}", f"--command={IN_PLACE}"]:
-            psql = [str(servers.postgres_program("psql")), address, "-Xq", "--set=ON_ERROR_STOP=1"]
-            subprocess.check_output([*psql, script])
+        psql(address, f"--file={program.folder / DUMP}", f"--command={IN_PLACE}")
         Hub(program, address, "postgres").goes_on(stored["outboxes"]["postgres"])

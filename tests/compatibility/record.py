@@ -19,6 +19,7 @@ from typing import Any
 sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "tools"))
 import on_machine
 import outboxes
+import saves
 import stored_kinds
 import vendor_table
 from devtools.program import Bus, Program
@@ -76,6 +77,7 @@ def record_commands(binary: Path, out: Path) -> None:
         assert sent.returncode == 4, sent.stdout + sent.stderr
         shown, edi_files = outboxes.record(program)
         states, table_files = vendor_table.record(program)
+        saves_credentials, saves_files = saves.record(program)
         pages = dict(program.help_pages())
         shared = program.attempt("help", "connection").stdout
         surface = {
@@ -93,8 +95,9 @@ def record_commands(binary: Path, out: Path) -> None:
             "answers": answers,
             "outboxes": shown,
             "table": states,
+            "saves": saves_credentials,
         }
-        outbox_files = [*folder.glob("outbox.db*"), *edi_files, *table_files]
+        outbox_files = [*folder.glob("outbox.db*"), *edi_files, *table_files, *saves_files]
         with tarfile.open(out / "data.tar.xz", "w:xz") as archive:
             for path in [folder / "bus", folder / "backup", *outbox_files]:
                 archive.add(path, path.name)

@@ -68,10 +68,13 @@ class Scenario(Newsroom):
         """Returns the facts. Stop the bus at once, so that its last job stays unfinished."""
         self.create_clients()
         self.write_old_stories()
-        # After a gap in time, one machine leaves its archive alone. The sampler lags ten minutes.
-        self.deployment.await_upkeep()
-        self.pass_time(900)
-        self.deployment.await_upkeep()
+        with endpoint(200) as (chat, notices):
+            self.miss_takedown(chat)
+            # After a gap in time, one machine leaves its archive alone. The sampler lags ten minutes.
+            self.deployment.await_upkeep()
+            self.pass_time(900)
+            self.deployment.await_upkeep()
+            assert any(b"takedown_missing" in body for _, body in notices), notices
         self.pass_time(IDLE_SECONDS - 900)
         self.open_restore()
         self.erase_story()
@@ -170,6 +173,20 @@ class Scenario(Newsroom):
         self.facts["first day"] = {"from": rfc3339(self.began - 1), "to": self.time()}
         self.deployment.await_archive()
 
+    def miss_takedown(self, chat: str) -> None:
+        """The kill is a dead letter of `careless`, whose chat hears of that."""
+        notices = {"notice_url": chat, "notice_secret": f"whsec_{'A' * 44}"}
+        self.connect("consumers", "careless", topic_prefixes=["som.careless"], **notices)
+        self.accept(self.snapshot("missed", 1, topic="careless"))
+        self.settle("careless", "ack", self.receive("careless"))
+        self.accept(self.snapshot("missed", 2, topic="careless", story_type="KILLED"))
+        self.settle("careless", "reject", self.receive("careless"), reason="no such story")
+        dead_letters = f"{self.consumer('careless')}/dead-letters"
+        wait_for("the dead letter", lambda: self.admin(dead_letters)["messages"])
+        oauth2 = {"token_url": chat, "client_id": "bus", "client_secret": "recorded", "scope": "a"}
+        push = {"push_url": chat, "push_oauth2": oauth2}
+        self.connect("consumers", "guarded", topic_prefixes=["som.guarded"], **push)
+
     def open_restore(self) -> None:
         """One producer has reported its resend, and the events of one story may have swapped."""
         self.deployment.restore()
@@ -207,7 +224,7 @@ class Scenario(Newsroom):
         self.pass_time(40)
         self.accept(self.snapshot("superseded", 3, topic="retry"))
         assert b"message.superseded" in self.publish("superseded 2").body
-        assert len(self.drain("retry")) == 3, "an interrupted message was published"
+        assert len(self.drain_published("retry")) == 3, "an interrupted message was published"
 
     def dismiss_kill(self) -> None:
         """It is the owner's own, which a reset would not end."""
@@ -281,6 +298,7 @@ class Scenario(Newsroom):
         """What the operator sees."""
         paths = ["producers", "consumers", "restore", "erasures", "stories", "stories?mark=refused"]
         paths += ["stories/ferry", "stories/ferry/snapshot", "story-status?story_id=long"]
+        paths += ["stories?mark=hold", "stories?mark=takedown_missing"]
         paths += ["activity?accepted=false", f"{self.consumer('partner')}/push-attempts"]
         paths += [f"{self.consumer('rundown')}/dead-letters?message_id={self.id_of('dead')}"]
         paths += [f"messages/{self.id_of('deleted')}"]

@@ -43,6 +43,8 @@ def continue_work(room: Newsroom) -> None:
     publishing(room)
     if "interrupted" in room.facts["messages"]:
         interruptions_and_dismissal(room)
+    if "missed 2" in room.facts["messages"]:
+        missing_takedown(room)
     jobs_and_queues(room)
     unfinished_deliveries(room)
     pushing(room)
@@ -107,7 +109,14 @@ def interruptions_and_dismissal(room: Newsroom) -> None:
     for message in ("abandoned 2", "interrupted"):
         statuses = [room.publish(message).status for _ in range(2)]
         assert statuses == [202, 200], f"the retries of {message} got {statuses}"
-        expect(room, "retry", message)
+        assert room.drain_published("retry") == [room.envelope(message)]
+
+
+def missing_takedown(room: Newsroom) -> None:
+    marked = room.admin("stories?mark=takedown_missing")["stories"]
+    assert "missed" in [story["story_id"] for story in marked], marked
+    room.finish(room.admin(f"{room.consumer('careless')}/redrives", {}))
+    assert room.drain("careless")[-1] == room.envelope("missed 2")
 
 
 def jobs_and_queues(room: Newsroom) -> None:
