@@ -191,7 +191,7 @@ impl ResendState {
     pub fn advice(self) -> &'static str {
         match self {
             Self::NoReport => {
-                "has not reported: start its relay, or ask its vendor to send the messages again"
+                "has not reported: start its relay, or ask its vendor to send the messages again (only a relay reports)"
             }
             Self::Resending => "is resending: wait, or look at the log of its relay",
             Self::Incomplete => {

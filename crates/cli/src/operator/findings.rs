@@ -1,7 +1,7 @@
 //! Prints the bus's findings: each with its summary, and each next step as a command.
 
 use serde_json::{Value, json};
-use storybus_protocol::admin::MissingTakedown;
+use storybus_protocol::admin::{MissingReason, MissingTakedown};
 use storybus_protocol::finding::{Finding, FindingCause, NextStep, Severity};
 use storybus_protocol::health::FailingMessage;
 
@@ -134,7 +134,14 @@ impl Commands<'_> {
 
     /// The findings in one cell of a table.
     pub(super) fn cell(self, findings: &[&Finding]) -> Cell {
+        let has_rejected_takedown = |finding: &Finding| {
+            matches!(&finding.cause, FindingCause::TakedownMissing { stories, .. }
+                if stories.iter().any(|it| it.reason == MissingReason::DeadLetter))
+        };
         let sentences = findings.iter().map(|finding| match self.first_command(finding) {
+            Some(command) if has_rejected_takedown(finding) => {
+                format!("{}. Fix the consumer first: {command}", plain(&finding.summary))
+            }
             Some(command) => format!("{}: {command}", plain(&finding.summary)),
             None => plain(&finding.summary).to_string(),
         });

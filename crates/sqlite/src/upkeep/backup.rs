@@ -164,7 +164,7 @@ pub fn backup(data: &Path, destination: &Path, beside: &[&str], now: Millis) -> 
     DirBuilder::new()
         .mode(PRIVATE_DIRECTORY)
         .create(&temporary.0)
-        .map_err(BackupError::io(&temporary.0))?;
+        .map_err(BackupError::io(&parent))?;
     let mut copied = Copied::default();
     let path = temporary.0.join(DATABASE);
     // an empty file is as good as none, and SQLite leaves its mode
