@@ -455,13 +455,7 @@ fn what_another_file_has_applied_outlasts_a_start_with_the_unchanged_one() {
     // The start's file conflicts with this producer.
     done(
         &home,
-        &[
-            "producers",
-            "create",
-            "heir",
-            "--system-id=demo-ncs",
-            "--message-type=*",
-        ],
+        &["producers", "create", "heir", "--system-id=demo-ncs", "--type=*"],
     );
     bus.kill();
     let _bus = serve(&home, &["--definitions", &file]);
