@@ -214,12 +214,12 @@ fn simulate(seed: u64) {
                     .steps
                     .push(format!("admin {}: {members:?}", PARTNERS[index]));
                 world.administer(index, members.as_ref(), *is_bar);
+            }
+            _ => {
                 if index > 0 {
                     world.steps.push("apply an export".to_owned());
                     world.apply_export();
                 }
-            }
-            _ => {
                 world.steps.push("restart".to_owned());
                 bus.kill();
                 bus = serve(&world.home, &flags);
