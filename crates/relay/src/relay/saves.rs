@@ -26,7 +26,8 @@ const JOB_PATIENCE: Duration = Duration::from_secs(30);
 const LONGEST_REST: Duration = Duration::from_millis(50);
 
 const OUTBOX_LACKS_TABLES: &str = "the outbox lacks storybus_saves and sender_stories, or this role may not write there, \
-    so no saves are sent: run `storybus outbox migrate`, and on PostgreSQL GRANT SELECT, INSERT, UPDATE, DELETE on both";
+    so no row of storybus_saves is sent; the libraries' save does not need that table. To use it, run \
+    `storybus outbox migrate`, and on PostgreSQL GRANT SELECT, INSERT, UPDATE, DELETE on both";
 const MYSQL_LACKS_TABLE: &str = "MySQL lacks storybus_saves, or this account may not write there, so no saves are taken: \
     run the SQL of `storybus outbox schema --mysql`, and GRANT SELECT, UPDATE, DELETE on that table";
 
