@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use storybus_core::domain::connection::Role;
+use storybus_core::ports::Connections as _;
 use storybus_core::ports::workspaces::RegistryError;
-use storybus_core::ports::{Clock as _, Connections as _};
 
 use super::gate::{Fate, Gate};
 use super::{LATER, World, engine, sample};
