@@ -34,18 +34,12 @@ impl World {
     /// That of the subscription of `c1`.
     async fn filter_policy(&self) -> String {
         let sns = aws_sdk_sns::Client::new(&engine::shared());
-        let mut topics = self.resources("").await.into_iter();
-        let topic = topics.find(|it| it.starts_with("arn:")).unwrap();
-        let listed = sns
-            .list_subscriptions_by_topic()
-            .topic_arn(topic)
-            .send()
-            .await
-            .unwrap();
-        let own = listed
-            .subscriptions()
+        let topic = self.aws.config().topic_arn(&self.workspace("1").id);
+        let list = sns.list_subscriptions_by_topic().topic_arn(topic);
+        let list = list.into_paginator().items().send().try_collect().await.unwrap();
+        let own = list
             .iter()
-            .find(|it| it.endpoint().unwrap().contains("-c1"));
+            .find(|it| it.endpoint().unwrap().ends_with("-c1.fifo"));
         let read = sns
             .get_subscription_attributes()
             .subscription_arn(own.unwrap().subscription_arn().unwrap());
