@@ -70,7 +70,8 @@ class Scenario(Newsroom):
         self.write_old_stories()
         with endpoint(200) as (chat, notices):
             self.miss_takedown(chat)
-            # After a gap in time, one machine leaves its archive alone. The sampler lags ten minutes.
+            # After a gap in time, one machine leaves its archive alone.
+            # The sampler lags ten minutes.
             self.deployment.await_upkeep()
             self.pass_time(900)
             self.deployment.await_upkeep()
