@@ -78,6 +78,7 @@ impl MissingTakedown {
 pub struct TakedownDismissalMembers {
     /// Only those of these stories, at most 100. Without it, all that are reported now.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(length(min = 1, max = 100)))]
     pub story_ids: Option<Vec<String>>,
 }
 
