@@ -197,6 +197,7 @@ class Newsroom:
         self.bus.command("queue", "purge", vendor.name, "--yes", codes=codes)
 
     def change_filter(self, _, vendor):
+        vendor.former_prefixes.add(vendor.topic_prefix)
         vendor.topic_prefix = self.dice.choice(FILTERS)
         self.set_filter(vendor)
 

@@ -126,6 +126,7 @@ class Vendor:
         self.way = way
         self.has_inbox = way != "batch"
         self.topic_prefix = topic_prefix
+        self.former_prefixes = set()
         self.file = where / f"{name}.db"
         self.port = free_port()
         self.process = None

@@ -101,6 +101,10 @@ def wrong_copies(newsroom):
             sql = "SELECT headline, story_type FROM stories WHERE story_id = ?"
             has = vendor.query(sql, story.id)
             right = [[(story.state["headline"], story.state["story_type"])]]
+            # If its filter of that time has left the takedown out, it has got a blank one.
+            was_left_out = any(not story.topic.startswith(it) for it in vendor.former_prefixes)
+            if was_left_out and story.state["story_type"] in ("KILLED", "SPIKED"):
+                right.append([("Withdrawn", story.state["story_type"])])
             if story.is_erased:
                 right = [[("Erased", "KILLED")], []]
             newsroom.counts["compared copies"] += 1
