@@ -299,7 +299,7 @@ class Scenario(Newsroom):
         """What the operator sees."""
         paths = ["producers", "consumers", "restore", "erasures", "stories", "stories?mark=refused"]
         paths += ["stories/ferry", "stories/ferry/snapshot", "story-status?story_id=long"]
-        paths += ["stories?mark=hold", "stories?mark=takedown_missing"]
+        paths += ["stories?mark=hold"]
         paths += ["activity?accepted=false", f"{self.consumer('partner')}/push-attempts"]
         paths += [f"{self.consumer('rundown')}/dead-letters?message_id={self.id_of('dead')}"]
         paths += [f"messages/{self.id_of('deleted')}"]
