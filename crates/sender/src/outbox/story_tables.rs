@@ -42,7 +42,7 @@ pub struct PurgeReport {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Relation {
     /// All of its saves went into this outbox.
-    OwnedConnection,
+    Own,
     /// Its saves may be pending in another outbox of the database, and would look delivered here.
     Shared,
     /// Row-level security can hide its rows.
@@ -71,7 +71,7 @@ pub(super) async fn find(mut conn: Conn<'_>) -> Result<Vec<StoryTable>, OutboxEr
     let mut tables = Vec::new();
     for row in conn.rows(&sql, &[]).await? {
         let relation = match row.text(1)?.as_str() {
-            "own" => Relation::OwnedConnection,
+            "own" => Relation::Own,
             "shared" => Relation::Shared,
             _ => Relation::Hidden,
         };
@@ -103,7 +103,7 @@ impl StoryTable {
         mut conn: Conn<'_>,
         after: &StoryPosition,
     ) -> Result<Option<StoryPosition>, OutboxError> {
-        if self.relation != Relation::OwnedConnection {
+        if self.relation != Relation::Own {
             return Ok(None);
         }
         let table = &self.name;
