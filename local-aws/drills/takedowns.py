@@ -81,6 +81,9 @@ def blank_takedowns(desk: Desk, stranger: Client) -> None:
     check(desk.got[0]["payload"]["sequence_number"] == 1, "the replay lacks the live snapshot")
     last = desk.workspace.admin("stories/filtered/snapshot")
     check(last["topic"] == LEGAL, "a blank takedown has become the last snapshot")
+    holders = desk.workspace.admin("story-status?story_id=filtered")["consumers"]
+    state = next(it["state"] for it in holders if it["client_id"] == desk.site.id)
+    check(state == "put_in_the_queue", f"after its takedown, the story's page has {state}")
 
 
 def lost_takedowns(desk: Desk, is_long: bool) -> None:
