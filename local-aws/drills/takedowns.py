@@ -53,6 +53,11 @@ class Desk:
     def operate(self, path: str, body: Json) -> Json:
         return self.post(f"consumers/{self.site.id}/{path}", body)
 
+    def state_of(self, story: str) -> str:
+        """What the story's page says of the site."""
+        holders = self.workspace.admin(f"story-status?story_id={story}")["consumers"]
+        return str(next(it["state"] for it in holders if it["client_id"] == self.site.id))
+
     def missing(self) -> dict[str, str]:
         causes = [it["cause"] for it in status(self.stack, self.workspace)["findings"]]
         own = [it["stories"] for it in causes if it["code"] == "takedown_missing"]
@@ -81,14 +86,13 @@ def blank_takedowns(desk: Desk, stranger: Client) -> None:
     check(desk.got[0]["payload"]["sequence_number"] == 1, "the replay lacks the live snapshot")
     last = desk.workspace.admin("stories/filtered/snapshot")
     check(last["topic"] == LEGAL, "a blank takedown has become the last snapshot")
-    holders = desk.workspace.admin("story-status?story_id=filtered")["consumers"]
-    state = next(it["state"] for it in holders if it["client_id"] == desk.site.id)
+    state = desk.state_of("filtered")
     check(state == "put_in_the_queue", f"after its takedown, the story's page has {state}")
 
 
 def lost_takedowns(desk: Desk, is_long: bool) -> None:
-    """One kill is a deleted dead letter, and another was purged."""
-    for story in "deleted", "purged":
+    """One kill is a deleted dead letter, and another was purged, with a blank one."""
+    for story in "deleted", "purged", "blank":
         desk.publish(story, 1, "PLANNED")
         desk.expect(story, sequence_number=1)
     desk.publish("deleted", 2, "KILLED")
@@ -105,8 +109,13 @@ def lost_takedowns(desk: Desk, is_long: bool) -> None:
         desk.stack.sweep()
         check(desk.missing() == {}, f"after the acknowledgments, status names {desk.missing()}")
 
+    desk.publish("blank", 2, "KILLED", LEGAL)
+    desk.stack.sweep()
+    wait_for("the blank takedown", lambda: desk.state_of("blank") == "put_in_the_queue")
     desk.publish("purged", 2, "KILLED")
     desk.operate("purge", {})
+    state = desk.state_of("blank")
+    check(state == "behind", f"after the purge of its takedown, the story's page has {state}")
     desk.stack.sweep()
     check(desk.missing().get("purged") == "purged", f"status names {desk.missing()}")
     check(desk.operate("dismiss-takedowns", {})["dismissed"] > 0, "nothing was dismissed")

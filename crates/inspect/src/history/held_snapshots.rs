@@ -48,7 +48,7 @@ fn note_takedown(holder: &mut StoryHolder, entry: Option<&OpenTakedown>, sees_wa
             format!("its takedown {}", reason.in_words()),
         ),
         Some((None, Stage::Queued(queued))) if queued.iter().all(|it| it.redelivery.is_none()) => return,
-        // Such an engine needs minutes to infer an acknowledgment, so the consumer has most likely had it.
+        // As for any delivery, such an engine cannot tell whether it waits or was acknowledged.
         Some((None, Stage::Queued(_))) if !sees_waiting => (
             SnapshotStatus::Queued,
             "a job has delivered its takedown".to_owned(),

@@ -76,6 +76,18 @@ impl Evidence<'_> {
             Outcome::Queued
         }
     }
+
+    /// The first of these deliveries that has left the queue without an acknowledgment, and how.
+    pub(super) fn first_lost(
+        &self,
+        consumer: &ConnectionId,
+        deliveries: &[TakedownDelivery],
+    ) -> Option<(TakedownDelivery, MissingReason)> {
+        deliveries.iter().find_map(|it| match self.outcome(consumer, it) {
+            Outcome::Lost(reason) => Some((it.clone(), reason)),
+            Outcome::Acknowledged | Outcome::Queued => None,
+        })
+    }
 }
 
 impl Bus {

@@ -56,7 +56,7 @@ impl Bus {
         }
     }
 
-    /// A story's entry, without the consumers that have acknowledged its takedown since the last round.
+    /// A story's entry, with the acknowledgments and losses that its queues show since the last round.
     ///
     /// # Errors
     ///
@@ -64,7 +64,7 @@ impl Bus {
     pub async fn open_takedown_now(&self, story: &StoryKey) -> Result<Option<OpenTakedown>, StoreError> {
         let entries = self.open_takedowns(Some(&story.workspace), &[story.digest]).await;
         let mut entry = entries?.pop();
-        if let Some(entry) = entry.as_mut().filter(|_| self.ports.capabilities.sees_waiting) {
+        if let Some(entry) = &mut entry {
             let mut deliveries = BTreeSet::new();
             for (consumer, it) in &entry.progress.lacking {
                 let queued = it.awaited().unwrap_or_default();
@@ -73,6 +73,10 @@ impl Bus {
             let drained = DrainedUntil::new();
             let evidence = self.evidence(&story.workspace, deliveries, &drained).await?;
             entry.progress.lacking.retain(|consumer, it| {
+                if let Some((lost, reason)) = it.awaited().and_then(|all| evidence.first_lost(consumer, all))
+                {
+                    it.lose(lost, reason);
+                }
                 let is_acknowledged = |it| evidence.outcome(consumer, it) == Outcome::Acknowledged;
                 !it.awaited().is_some_and(|all| all.iter().all(is_acknowledged))
             });

@@ -347,11 +347,7 @@ fn advance(
     match lacking.stage.clone() {
         Stage::Queued(mut queued) => {
             queued.retain(|it| evidence.outcome(consumer, it) != Outcome::Acknowledged);
-            let lost = queued.iter().find_map(|it| match evidence.outcome(consumer, it) {
-                Outcome::Lost(reason) => Some((it.clone(), reason)),
-                Outcome::Acknowledged | Outcome::Queued => None,
-            });
-            match lost {
+            match evidence.first_lost(consumer, &queued) {
                 None if queued.is_empty() => return false,
                 None => lacking.stage = Stage::Queued(queued),
                 // The blank takedown below makes up for it, so no operator is called.
