@@ -43,7 +43,7 @@ fn the_skipped_behaviours_are_counted() {
         ("Purges", 1),
         ("Reopen", 20),
         ("Time", 80),
-        ("Traces", 10),
+        ("Traces", 11),
         ("Turns", 1),
     ];
     assert_eq!(

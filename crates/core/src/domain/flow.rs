@@ -17,6 +17,8 @@ const MOST_SLOTS: usize = 61;
 const MOST_REDELIVERED: usize = 1000;
 /// A full recorder forgets a message that was not received for so long.
 const REDELIVERY_FORGOTTEN: Duration = Duration::from_hours(24);
+/// Messages that were received within this time of each other may have been lost in one crash.
+const RECEIVED_TOGETHER: Duration = Duration::from_mins(1);
 
 /// The messages that entered a queue, and those that were acknowledged, in some period.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -145,6 +147,20 @@ impl FlowRecorder {
     /// Notes that a message has left the queue, for whatever reason.
     pub fn note_exit(&mut self, place: u64) {
         self.redelivered.remove(&place);
+    }
+
+    /// Notes that an operator gives a message up. It may have crashed the consumer, so the failures of
+    /// the messages that were received with it prove nothing.
+    pub fn note_given_up(&mut self, place: u64) {
+        let Some((_, given_up)) = self.redelivered.remove(&place) else {
+            return;
+        };
+        let together = given_up.last.minus(RECEIVED_TOGETHER)..given_up.last.plus(RECEIVED_TOGETHER);
+        for (_, times) in self.redelivered.values_mut() {
+            if together.contains(&times.last) {
+                *times = RedeliveryTimes::after(None, times.last);
+            }
+        }
     }
 
     /// Notes a purge. Earlier counts do not explain the queue's depth any more.

@@ -30,6 +30,7 @@ impl OpenQueue<'_> {
         let Some(row) = self.row(found.position)?.filter(|row| row.state.is_live()) else {
             return Ok(false);
         };
+        self.queue.flow().note_given_up(found.position.cast_unsigned());
         self.dead_letter(found.position, &row, Some(MOVED_BY_HAND.to_owned()));
         self.put(found.position, &row, None);
         for &position in &found.hidden_behind {

@@ -246,24 +246,16 @@ impl Queue {
 
     /// What may come out, in order: groups with nothing hidden, oldest first, each with all of its messages.
     fn next_numbers(&self) -> Vec<u64> {
-        let blocked: BTreeSet<CorrelationId> = self
-            .entries
-            .values()
-            .filter(|entry| entry.hold.is_some())
-            .map(|entry| entry.group)
-            .collect();
-        let mut groups: Vec<CorrelationId> = Vec::new();
-        for entry in self.entries.values() {
-            if !blocked.contains(&entry.group) && !groups.contains(&entry.group) {
-                groups.push(entry.group);
-            }
+        let mut groups: BTreeMap<CorrelationId, Vec<u64>> = BTreeMap::new();
+        for (number, entry) in &self.entries {
+            groups.entry(entry.group).or_default().push(*number);
         }
-        let of_group = |group| self.entries.iter().filter(move |(_, entry)| entry.group == group);
-        groups
-            .into_iter()
-            .flat_map(of_group)
-            .map(|(number, _)| *number)
-            .collect()
+        for entry in self.entries.values().filter(|entry| entry.hold.is_some()) {
+            groups.remove(&entry.group);
+        }
+        let mut groups = Vec::from_iter(groups.into_values());
+        groups.sort_unstable();
+        groups.concat()
     }
 
     /// The same messages once more, if all of them are still where that receive left them.
@@ -387,6 +379,7 @@ impl Queue {
             return DeadLettering::NotReceived;
         }
         let group = entry.group;
+        self.flow.note_given_up(number);
         self.dead_letter(number, Cause::Rejected(MOVED_BY_HAND.to_owned()), now);
         for (_, later) in self
             .entries

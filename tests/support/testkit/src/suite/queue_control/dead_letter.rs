@@ -17,6 +17,7 @@ behaviours![
     another_queue_keeps_the_message,
     a_later_copy_is_delivered,
     messages_that_were_hidden_with_it_come_at_once needs Traces,
+    it_clears_only_the_messages_that_have_failed_with_it needs Traces,
     only_a_message_that_was_received_is_taken needs Traces,
     the_front_of_a_queue_is_seen needs Time,
     the_oldest_message_has_the_time_of_the_receive_that_holds_it needs Time,
@@ -98,6 +99,31 @@ async fn messages_that_were_hidden_with_it_come_at_once(world: &mut World) {
         (1, 1, 1)
     );
     assert_eq!(numbers(&world.receive(&queue, 10).await), [2]);
+}
+
+/// Messages 1 and 2 fail together, and message 3 stays hidden during their last two failures.
+async fn it_clears_only_the_messages_that_have_failed_with_it(world: &mut World) {
+    let (queue, pause) = (world.queue().await, Duration::from_mins(2));
+    for n in 1..=3 {
+        world.send_to(&queue, n, n).await;
+    }
+    for round in 1..=5 {
+        let held = world.receive(&queue, 10).await;
+        world.release(&queue, &held[..2], pause).await;
+        let hidden_for = if round < 3 { pause } else { pause * 10 };
+        world.release(&queue, &held[2..], hidden_for).await;
+        world.clock.advance(pause);
+    }
+    give_up(world, &queue, 1).await;
+    let events = world.queue_control().events(&queue).await.unwrap();
+    let spans = (events.redelivered.iter()).map(|(id, times)| (*id, times.first.until(times.last)));
+    assert_eq!(
+        Vec::from_iter(spans),
+        [
+            (sample::message_id(2), Duration::ZERO),
+            (sample::message_id(3), pause)
+        ]
+    );
 }
 
 async fn only_a_message_that_was_received_is_taken(world: &mut World) {
