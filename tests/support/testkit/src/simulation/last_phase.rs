@@ -320,13 +320,13 @@ impl Director for Newsroom {
         };
         while self.has_event(odds * (1 + self.stories as usize / 100)) {
             let story = self.pick(self.stories as usize) as u64;
-            match self.pick(12) {
+            let event = self.pick(12);
+            // Before the event, because a fault in a call beside this one can drop it halfway.
+            self.script.lock().unwrap().is_disturbed |= event > 4;
+            match event {
                 0 | 1 => return Fault::Before,
                 2 | 3 => return Fault::After,
-                4 => {
-                    self.clock.advance(LAG);
-                    continue;
-                }
+                4 => self.clock.advance(LAG),
                 5 => {
                     let jobs = self.script.lock().unwrap().jobs.clone();
                     let (host, job) = (self.plain_bus().as_host(), &jobs[self.pick(jobs.len())]);
@@ -342,7 +342,6 @@ impl Director for Newsroom {
                 7 => (self.publish(story, Plan::new().next(Call::Publish, Fault::StopAfter))).await,
                 _ => self.publish(story, Plan::new()).await,
             }
-            self.script.lock().unwrap().is_disturbed = true;
         }
         Fault::None
     }
