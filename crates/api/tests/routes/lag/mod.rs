@@ -296,7 +296,11 @@ fn judge(scenario: &Scenario, looks: &[Look], missing: &BTreeSet<u64>) -> Vec<St
         }
         _ => {}
     }
-    if !missing.is_empty() {
+    // In doubt the bus blames no message, so the rest of that story waits. The finding must still lead there.
+    let waits_behind_poison = scenario.lacks_evidence()
+        && missing.iter().eq([&(MARKED - 1)])
+        && looks.last().is_some_and(|look| look.named == Some(MARKED));
+    if !missing.is_empty() && !waits_behind_poison {
         broken.push(format!("good messages have not arrived: {missing:?}"));
     }
     broken

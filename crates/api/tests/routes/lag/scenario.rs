@@ -160,6 +160,15 @@ impl Scenario {
         }
     }
 
+    /// Whether the bus can know of no success between two redeliveries of the poison message: the quiet begins
+    /// before the first one, or a restart loses the counts just after the last success.
+    pub(super) fn lacks_evidence(&self) -> bool {
+        let is_redelivered_late = self.after_failure == AfterFailure::Forgets && self.visibility > 90;
+        self.situation == Situation::PoisonBeforeQuiet
+            && !self.is_pushed
+            && (is_redelivered_late || self.restart == Some(215))
+    }
+
     fn has_poison(&self) -> bool {
         matches!(
             self.situation,
