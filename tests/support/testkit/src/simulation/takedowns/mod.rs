@@ -447,11 +447,15 @@ pub async fn check(
     assert_eq!(room.on_air(), BTreeSet::new(), "{}", story(&room));
     let open = room.plain_bus().open_takedowns(None, &[]).await.unwrap();
     assert_eq!(open, [], "{}", story(&room));
-    // An erasure tells every consumer of a story that is older than the archive.
-    let has_erasure = room.log.iter().any(|line| line.ends_with("is erased"));
+    // An erasure tells every consumer of a story that is older than the archive. If that kill expires, a blank one follows.
+    let erased = Vec::from_iter(room.log.iter().filter_map(|line| line.strip_suffix(" is erased")));
     let stranger = &room.screens[STRANGER];
     assert!(
-        stranger.blanks.is_empty() && (has_erasure || !stranger.has_had_anything()),
+        stranger
+            .blanks
+            .iter()
+            .all(|story| erased.contains(&story.as_str()))
+            && (!erased.is_empty() || !stranger.has_had_anything()),
         "{}",
         story(&room)
     );
