@@ -461,7 +461,7 @@ pub struct FormerFilter {
 
 impl FormerFilter {
     /// `None` if it may have passed everything.
-    fn widest(&self) -> Option<&Filter> {
+    pub(crate) fn widest(&self) -> Option<&Filter> {
         self.filter.as_ref().or(self.union.as_ref())
     }
 }

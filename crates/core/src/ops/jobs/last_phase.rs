@@ -90,7 +90,7 @@ impl Bus {
         Ok(())
     }
 
-    /// For a cancelled job: a step that was not saved may have delivered these messages, or the first of them.
+    /// A step that was not saved may have delivered these messages, or the first of them.
     pub(super) async fn perhaps_delivered(&self, job: &Job, heads: &[Head]) -> Result<Touched, StepFailed> {
         let stories = self.story_heads(&job.workspace, heads.iter().filter_map(story_of).collect());
         let (newest, mut touched) = (
@@ -216,9 +216,10 @@ impl Bus {
                 &Vec::from_iter(phase.doubtful.extract_if(.., |it| it.is_due).take(AT_ONCE))[..]
         {
             for mut needed in self.needed_snapshots(job, consumer, due, &mut progress).await? {
-                // A kill that the job has delivered last lacks only its archiving.
-                if let [kill, _] = &needed.snapshots[..]
-                    && due.iter().any(|it| it.delivered == Some(kill.head.message_id))
+                // What the job has delivered last does not come again. The story may have been due for its
+                // archiving, or for a blank takedown that another job has delivered since.
+                if let [first, ..] = &needed.snapshots[..]
+                    && due.iter().any(|it| it.delivered == Some(first.head.message_id))
                 {
                     needed.snapshots.remove(0);
                 }

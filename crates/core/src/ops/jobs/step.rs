@@ -3,6 +3,7 @@
 //! **A crash at any point skips nothing and counts nothing twice.** A step delivers first and saves
 //! the progress afterwards. If it ends in between, the next step delivers the same messages again.
 //! The queue takes each once, because it knows the job and the position, and then they are counted.
+//! If the consumer's filter has changed meanwhile, the step also looks at what the former one passed.
 //!
 //! **A dead letter is removed only when it has arrived.** The saved progress lists the delivered
 //! letters, and the next step begins by removing them. Until then they belong to the job, so that
@@ -19,22 +20,29 @@
 //!
 //! **No story stays outdated.** However a job ends, [its last phase](super::last_phase) comes first.
 
+use std::collections::BTreeSet;
+
 use storybus_protocol::id::JobId;
 
 use super::MAX_ATTEMPTS;
 use super::progress::{Progress, STEP_BYTES, StepFailed, Stepped, count, failed, from_archive};
 use super::redrive_step::Redrive;
+use super::touched::{Touched, story_of};
 use crate::bus::Bus;
 use crate::domain::archived::{Archived, Selection, TimeRange};
-use crate::domain::connection::{Connection, Role};
+use crate::domain::connection::{Connection, Consumer, Role};
 use crate::domain::delivery::QueueKey;
-use crate::domain::job::{Job, JobState, Work};
+use crate::domain::filter::Filter;
+use crate::domain::job::{ChosenMessages, Job, JobState, Work};
 use crate::ports::archive::PartLimits;
 use crate::ports::ledger::Written;
 use crate::ports::queue_control::MAX_REDELIVERIES;
 
 /// The most messages that one step of a replay looks at.
 const STEP_SCANNED: usize = 10_000;
+
+/// A replay's period, and its messages if they were chosen by their ids.
+type ReplaySource<'a> = (TimeRange, Option<&'a ChosenMessages>);
 
 impl Bus {
     /// Takes the next step of a job: at most 100 messages or about 4 MiB.
@@ -125,16 +133,56 @@ impl Bus {
             Work::Latest(latest) => self.replay_latest(job, (consumer, &role.filter), latest).await,
             Work::Erasure(_) => Ok(None),
             Work::Replay { from, to, chosen, .. } => {
-                let selection = job.work.selection(role.filter.clone());
-                let (progress, messages) = match chosen {
-                    Some(chosen) => self.next_chosen(job, chosen, &selection).await?,
-                    None => {
-                        self.next_of_period(job, TimeRange { from: *from, to: *to }, &selection)
-                            .await?
-                    }
-                };
-                self.replay(job, progress, messages).await
+                let source = (TimeRange { from: *from, to: *to }, chosen.as_ref());
+                let (progress, messages) = self.next_of_replay(job, source, &role.filter).await?;
+                let unsure = self.under_former_filters(job, source, role, &messages).await?;
+                let mut progress = self.replay(job, progress, messages).await?;
+                if let Some(progress) = &mut progress {
+                    progress.touched.0.extend(unsure.0);
+                }
+                Ok(progress)
             }
+        }
+    }
+
+    /// The next messages of a replay that pass this filter.
+    async fn next_of_replay(
+        &self,
+        job: &Job,
+        (range, chosen): ReplaySource<'_>,
+        filter: &Filter,
+    ) -> Result<(Progress, Vec<Archived>), StepFailed> {
+        let selection = job.work.selection(filter.clone());
+        match chosen {
+            Some(chosen) => self.next_chosen(job, chosen, &selection).await,
+            None => self.next_of_period(job, range, &selection).await,
+        }
+    }
+
+    /// A try of this step that was not saved may have run before the consumer's filter changed. Returns the
+    /// stories that it would have left outdated, and of which `messages` has other snapshots.
+    async fn under_former_filters(
+        &self,
+        job: &Job,
+        source: ReplaySource<'_>,
+        role: &Consumer,
+        messages: &[Archived],
+    ) -> Result<Touched, StepFailed> {
+        let mut heads = Vec::new();
+        for former in role.former_filters.iter().filter(|it| it.until > job.created_at) {
+            let former = former.widest().cloned().unwrap_or_default();
+            let (_, earlier) = self.next_of_replay(job, source, &former).await?;
+            let differs = |it: &&Archived| {
+                former.matches(&it.head.attributes) != role.filter.matches(&it.head.attributes)
+            };
+            let differing = earlier.iter().chain(messages).filter(differs);
+            let stories = BTreeSet::from_iter(differing.filter_map(|it| story_of(&it.head)));
+            let earlier = earlier.into_iter().map(|it| it.head);
+            heads.extend(earlier.filter(|head| story_of(head).is_some_and(|it| stories.contains(&it))));
+        }
+        match heads.is_empty() {
+            true => Ok(Touched::default()),
+            false => self.perhaps_delivered(job, &heads).await,
         }
     }
 

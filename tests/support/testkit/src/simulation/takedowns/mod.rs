@@ -402,7 +402,7 @@ pub async fn check(
         screens: BTreeMap::new(),
         truths: BTreeMap::new(),
         sent: Vec::new(),
-        log: Vec::new(),
+        log: vec![format!("seed {seed}:")],
         clock,
         stores,
         archive,
@@ -422,7 +422,7 @@ pub async fn check(
     room.log.push(format!("the faults end, and {working:?} work"));
     room.come_to_rest(&working).await;
     let reports = room.reports().await;
-    let story = |room: &Newsroom<_>| format!("seed {seed}:\n{}", room.log.join("\n"));
+    let story = |room: &Newsroom<_>| room.log.join("\n");
     let unnoticed = Vec::from_iter(room.on_air().difference(&reports).cloned());
     assert_eq!(unnoticed, [], "{}", story(&room));
 
