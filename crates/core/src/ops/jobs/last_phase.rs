@@ -146,7 +146,7 @@ impl Bus {
             for (doubtful, needed) in stories
                 .iter()
                 .zip(needed)
-                .filter(|(_, it)| is_complete || it.is_certain)
+                .filter(|(_, it)| (is_complete || it.is_certain) && !it.is_undecided)
             {
                 let came_later = |it: &Archived| {
                     it.head.published_at > self.allowing_for_skew(doubtful.at)

@@ -24,6 +24,8 @@ pub(super) struct Needed {
     pub(super) blank: Option<BlankTakedown>,
     /// Whether the ledger confirms this, so that no snapshot on its way to the archive can change it.
     pub(super) is_certain: bool,
+    /// Whether the story has a takedown that may still fail, and that the round would not follow to this consumer.
+    pub(super) is_undecided: bool,
 }
 
 impl Needed {
@@ -33,9 +35,9 @@ impl Needed {
 
     fn blank(blank: Option<BlankTakedown>) -> Option<Self> {
         Some(Self {
-            snapshots: Vec::new(),
             blank: Some(blank?),
             is_certain: true,
+            ..Self::default()
         })
     }
 }
@@ -76,8 +78,16 @@ impl Bus {
         };
         let named = read_story(&*self.ports.stories, &key).await?;
         let story = named.clone().and_then(|named| TakenDown::of(&key, named));
-        // This saves the search through the archive for a takedown that the consumer cannot get.
         let is_filtered = |story: &&TakenDown| story.state().takedown().is_some() && !story.passes(consumer);
+        // The round follows only the filters from before the takedown. A preview cannot wait.
+        let is_unfollowed = |it: &&TakenDown| route_to(consumer, it.state().routes(), it.at()).is_none();
+        let is_undecided = match story.as_ref().filter(is_filtered).filter(is_unfollowed) {
+            Some(story) if job.is_saved() => {
+                self.publication_for(job, story).await? == Publication::Undecided
+            }
+            _ => false,
+        };
+        // This saves the search through the archive for a takedown that the consumer cannot get.
         if let Some(story) = story.as_ref().filter(is_filtered)
             && let Some(needed) = Needed::blank(self.blank_for(job, consumer, doubtful, story).await?)
             && !story.was_routed_to(consumer, Publication::At(story.at()))
@@ -85,6 +95,7 @@ impl Bus {
             return Ok(needed);
         }
         let mut needed = Needed {
+            is_undecided,
             snapshots: self
                 .newest_snapshots(consumer, &key, doubtful.delivered)
                 .await?
