@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use storybus_testkit::executor::run;
+use storybus_testkit::faulty::{self, Call, Director, Fault, Plan};
 
 use crate::messages::Mute;
 use crate::world::{Room, World, ask, snapshot_of};
@@ -146,6 +147,40 @@ fn a_consumer_is_current_as_soon_as_it_has_acknowledged_a_takedown_from_a_job() 
         assert_eq!(state(), "behind", "{topic}");
         world.drain(&room);
         assert_eq!(state(), "current", "{topic}");
+    }
+}
+
+/// The step's second try no longer selects the live snapshot that its first try has delivered.
+#[test]
+fn a_kill_follows_a_replay_whose_filter_was_narrowed_between_two_tries_of_a_step() {
+    for is_period in [true, false] {
+        let (world, room) = sports_site();
+        let from = world.time();
+        let live = snapshot(1, 2, "ACTIVE", SPORT);
+        world.accept(&room, &live);
+        world.clock.advance(SECOND);
+        let request = match is_period {
+            true => json!({"from": from, "to": world.time()}),
+            false => json!({"message_ids": [live["message_id"]]}),
+        };
+        world.accept(&room, &snapshot(1, 3, "KILLED", SPORT));
+        world.drain(&room);
+        round(&world);
+
+        world.operate("POST", &room.operated("replays"), Some(request));
+        let plan: Arc<dyn Director> = Arc::new(Plan::new().always(Call::JobUpdate, Fault::Before));
+        let failing = world.with(|ports| ports.stores = faulty::stores(&ports.stores, &plan));
+        let jobs = run(failing.bus().jobs_unfinished()).expect("jobs");
+        assert!(run(failing.bus().job_step(&jobs[0])).is_err());
+        assert_eq!(world.drain(&room).pop(), Some(live));
+        world.clock.advance(SECOND);
+        change(&world, &room, json!({"topic_prefixes": ["som.story.weather"]}));
+        round(&world);
+        let types = world
+            .drain(&room)
+            .into_iter()
+            .map(|it| it["payload"]["story_type"].clone());
+        assert_eq!(Vec::from_iter(types), ["KILLED"], "a period: {is_period}");
     }
 }
 

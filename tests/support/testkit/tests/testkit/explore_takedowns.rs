@@ -9,12 +9,16 @@ use storybus_testkit::simulation::last_phase::lagging_engine;
 use storybus_testkit::simulation::takedowns::check;
 use storybus_testkit::{FakeClock, Memory};
 
+/// Rare schedules: a blank takedown after an erasure, a replay during a kill's publish, and two jobs in step.
+const RARE_SEEDS: [u64; 3] = [1724, 3323, 7249];
+
 fn explore(engine: fn(&FakeClock) -> EngineStores) {
     let schedule = |seed| {
         let clock = FakeClock::automatic();
         run(check(engine(&clock), clock, true, seed, async || ()))
     };
-    let met = Vec::from_iter((0..by_length(300, 10_000, 200_000)).map(schedule));
+    let seeds = RARE_SEEDS.into_iter().chain(0..by_length(300, 10_000, 200_000));
+    let met = Vec::from_iter(seeds.map(schedule));
     assert!(met.iter().any(|it| it.blanks > 0) && met.iter().any(|it| it.reports > 0));
 }
 
