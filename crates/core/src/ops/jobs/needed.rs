@@ -103,9 +103,8 @@ impl Bus {
             ..Needed::default()
         };
         // An engine may still store a takedown that has expired, and its text should be gone.
-        let expired = self.ports.clock.now().minus(self.ports.archive.retention());
         let is_replaceable =
-            |it: &&TakenDown| it.is_archived() || !needed.has(it.message_id) || it.at() <= expired;
+            |it: &&TakenDown| it.is_archived() || !needed.has(it.message_id) || self.is_past_retention(it);
         if let Some(story) = story.as_ref().filter(is_replaceable)
             && let Some(needed) = Needed::blank(self.blank_for(job, consumer, doubtful, story).await?)
         {
@@ -124,6 +123,10 @@ impl Bus {
             last.head.message_id == named.story.head && hides_nothing
         });
         Ok(needed)
+    }
+
+    fn is_past_retention(&self, story: &TakenDown) -> bool {
+        story.at() <= self.ports.clock.now().minus(self.ports.archive.retention())
     }
 
     /// The blank takedown, if the consumer may have the story and cannot get the producer's takedown.
@@ -150,7 +153,11 @@ impl Bus {
                 return Ok(None);
             }
             let publication = self.publication_for(job, story).await?;
-            let can_get_it = story.passes(consumer) || story.was_routed_to(consumer, publication);
+            // The last stored snapshot can outlast the evidence that its takedown was never published.
+            let has_outlasted =
+                self.is_past_retention(story) && doubtful.delivered.is_some_and(|it| it != story.message_id);
+            let can_get_it =
+                !has_outlasted && (story.passes(consumer) || story.was_routed_to(consumer, publication));
             // The round follows a takedown that is undecided, and its delivery comes after this one.
             if publication == Publication::Undecided || (can_get_it && publication != Publication::Never) {
                 return Ok(None);

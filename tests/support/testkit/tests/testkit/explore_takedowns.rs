@@ -9,8 +9,9 @@ use storybus_testkit::simulation::last_phase::lagging_engine;
 use storybus_testkit::simulation::takedowns::check;
 use storybus_testkit::{FakeClock, Memory};
 
-/// Rare schedules: a blank takedown after an erasure, a replay during a kill's publish, and two jobs in step.
-const RARE_SEEDS: [u64; 3] = [1724, 3323, 7249];
+/// Rare schedules: a blank takedown after an erasure, a replay during a kill's publish, two jobs in step,
+/// and a replay of the latest a month after a kill that was never published.
+const RARE_SEEDS: [u64; 4] = [1724, 3323, 7249, 9725];
 
 fn explore(engine: fn(&FakeClock) -> EngineStores) {
     let schedule = |seed| {
