@@ -34,6 +34,8 @@ use crate::domain::connection::{Connection, Consumer, Role};
 use crate::domain::delivery::QueueKey;
 use crate::domain::filter::Filter;
 use crate::domain::job::{ChosenMessages, Job, JobState, Work};
+use crate::domain::record::StoryKey;
+use crate::ops::takedowns::TakenDown;
 use crate::ports::archive::PartLimits;
 use crate::ports::ledger::Written;
 use crate::ports::queue_control::MAX_REDELIVERIES;
@@ -160,7 +162,8 @@ impl Bus {
     }
 
     /// A try of this step that was not saved may have run before the consumer's filter changed. Returns the
-    /// stories that it would have left outdated, and of which `messages` has other snapshots.
+    /// stories that it may have brought back after their takedown. Live stories are left alone: the newest snapshot
+    /// that the new filter passes may be an old one, or one that was purged.
     async fn under_former_filters(
         &self,
         job: &Job,
@@ -176,7 +179,15 @@ impl Bus {
                 former.matches(&it.head.attributes) != role.filter.matches(&it.head.attributes)
             };
             let differing = earlier.iter().chain(messages).filter(differs);
-            let stories = BTreeSet::from_iter(differing.filter_map(|it| story_of(&it.head)));
+            let mut stories = BTreeSet::new();
+            for digest in BTreeSet::from_iter(differing.filter_map(|it| story_of(&it.head))) {
+                let key = StoryKey {
+                    workspace: job.workspace.clone(),
+                    digest,
+                };
+                let story = TakenDown::read(&*self.ports.stories, &key).await;
+                stories.extend(story.map_err(failed("stories.get"))?.map(|_| digest));
+            }
             let earlier = earlier.into_iter().map(|it| it.head);
             heads.extend(earlier.filter(|head| story_of(head).is_some_and(|it| stories.contains(&it))));
         }
