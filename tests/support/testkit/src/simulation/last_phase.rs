@@ -321,7 +321,7 @@ impl Director for Newsroom {
         while self.has_event(odds * (1 + self.stories as usize / 100)) {
             let story = self.pick(self.stories as usize) as u64;
             let event = self.pick(12);
-            // Before the event, because a fault in a call beside this one can drop it halfway.
+            // This comes first, because the failure of a concurrent call can interrupt the event.
             self.script.lock().unwrap().is_disturbed |= event > 4;
             match event {
                 0 | 1 => return Fault::Before,
