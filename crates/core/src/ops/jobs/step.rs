@@ -19,6 +19,7 @@
 //! step sees the cancellation. If the step was the last, the job is done.
 //!
 //! **No story stays outdated.** However a job ends, [its last phase](super::last_phase) comes first.
+//! If the filter changes between two tries of a step, that holds only for stories that are taken down.
 
 use std::collections::BTreeSet;
 
