@@ -185,6 +185,47 @@ fn a_kill_follows_a_replay_whose_filter_was_narrowed_between_two_tries_of_a_step
 }
 
 #[test]
+fn a_filter_that_changes_during_an_ordinary_replay_brings_only_what_the_new_one_selects() {
+    let weather = "som.story.weather";
+    for prefixes in [vec![weather], vec![weather, SPORT]] {
+        let (world, room) = sports_site();
+        world.accept(&room, &snapshot(2, 1, "ACTIVE", weather));
+        world.clock.advance(SECOND);
+        let from = world.time();
+        let period = [
+            snapshot(2, 2, "ACTIVE", SPORT),
+            snapshot(3, 1, "ACTIVE", LEGAL),
+            snapshot(4, 1, "ACTIVE", weather),
+            snapshot(2, 3, "ACTIVE", SPORT),
+        ];
+        for message in &period {
+            world.accept(&room, message);
+        }
+        world.clock.advance(SECOND);
+        let request = json!({"from": from, "to": world.time()});
+        world.accept(&room, &snapshot(3, 2, "KILLED", LEGAL));
+        round(&world);
+        world.drain(&room);
+
+        world.operate("POST", &room.operated("replays"), Some(request));
+        world.clock.advance(SECOND);
+        change(&world, &room, json!({"topic_prefixes": prefixes}));
+        round(&world);
+        let selected = period
+            .iter()
+            .filter(|it| prefixes.iter().any(|prefix| it["topic"] == *prefix));
+        let ids = |it: &Value| it["message_id"].to_string();
+        let (mut got, mut expected) = (
+            Vec::from_iter(world.drain(&room).iter().map(ids)),
+            Vec::from_iter(selected.map(ids)),
+        );
+        got.sort();
+        expected.sort();
+        assert_eq!(got, expected, "{prefixes:?}");
+    }
+}
+
+#[test]
 fn a_partner_learns_of_no_story_that_began_after_its_filter_was_narrowed() {
     let (world, room) = sports_site();
     change(&world, &room, json!({"topic_prefixes": ["som.story.weather"]}));
