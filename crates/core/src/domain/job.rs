@@ -179,6 +179,9 @@ pub struct LastPhase {
     pub ending: Option<Ending>,
     /// How many snapshots this phase has delivered.
     pub delivered: u64,
+    /// Whether a full list waits for the job's end. Only a preview, which stores no list, can do that.
+    #[serde(skip)]
+    pub is_unbounded: bool,
 }
 
 impl LastPhase {

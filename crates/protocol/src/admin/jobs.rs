@@ -323,7 +323,8 @@ pub struct ReplayPreview {
 pub struct DeliveryTotal {
     /// Their number, if nothing is published in the meantime.
     pub messages: u64,
-    /// False if the bus has run out of time or messages, so that the job delivers at least so many.
+    /// False if the job delivers at least so many: the bus has run out of time or messages, or on AWS the
+    /// rest depends on timing.
     pub exact: bool,
 }
 

@@ -3,6 +3,9 @@
 //! The job is [not saved](Job::is_saved). For such a job, the steps append nothing to the queue and wait for no
 //! archive. Its changes of open takedowns stay in memory, because later steps read them. A redrive cannot take its
 //! dead letters, so the preview hands them in.
+//!
+//! A job whose list of doubtful stories is full repairs some early, and may then outdate them again. Where the archive
+//! lags, timing decides which. There the dry run repairs each story once, at the end, and its total is a lower bound.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
@@ -18,7 +21,7 @@ use crate::domain::archived::Position;
 use crate::domain::blank_takedown::BlankTakedown;
 use crate::domain::connection::Connection;
 use crate::domain::dead_letter::DeadLetter;
-use crate::domain::job::{Job, JobState, Work};
+use crate::domain::job::{Job, JobState, LastPhase, Work};
 use crate::domain::open_takedown::OpenTakedown;
 use crate::domain::record::{StoryKey, Token};
 use crate::domain::refusal::Refusal;
@@ -73,6 +76,8 @@ pub(crate) struct DryRun<'a> {
     deadline: Millis,
     /// Whether it has run out of time or messages, or a step has failed.
     is_cut_short: bool,
+    /// Whether the real job would repair stories early, and this one does not.
+    has_put_off_repairs: bool,
     /// The stories of which the last phase delivers something.
     followed: BTreeSet<[u8; 16]>,
     /// The dead letters that do not fill a step yet.
@@ -90,6 +95,10 @@ impl<'a> DryRun<'a> {
         let (queue, now) = ((workspace, Some(consumer.id.clone())), bus.ports.clock.now());
         let job = Job {
             version: 0,
+            last_phase: LastPhase {
+                is_unbounded: bus.ports.capabilities.snapshots_lag,
+                ..LastPhase::default()
+            },
             ..new_job(bus.fresh_id('j')?, actor, queue, work, now)
         };
         let mut bus = bus.clone();
@@ -103,6 +112,7 @@ impl<'a> DryRun<'a> {
             job,
             deadline: now.plus(PREVIEW_TIME),
             is_cut_short: false,
+            has_put_off_repairs: false,
             followed: BTreeSet::new(),
             letters: Vec::new(),
         })
@@ -125,6 +135,8 @@ impl<'a> DryRun<'a> {
             Ok(progress) => {
                 progress.apply(&mut self.job, self.bus.ports.clock.now());
                 self.job.version = 0;
+                let phase = &self.job.last_phase;
+                self.has_put_off_repairs |= phase.is_full() && !phase.has_turn();
             }
             Err(error) => {
                 tracing::warn!(consumer = %self.consumer.id, %error, "cannot count all deliveries of a job");
@@ -178,7 +190,7 @@ impl<'a> DryRun<'a> {
     fn total(&self) -> DeliveryTotal {
         DeliveryTotal {
             messages: self.job.delivered(),
-            exact: !self.is_cut_short,
+            exact: !self.is_cut_short && !self.has_put_off_repairs,
         }
     }
 }

@@ -43,8 +43,12 @@ impl LastPhase {
     /// Whether the job's next step belongs to this phase.
     pub(crate) fn has_turn(&self) -> bool {
         self.ending.is_some()
-            || self.doubtful.len() > MAX_DOUBTFUL
+            || (self.is_full() && !self.is_unbounded)
             || self.doubtful.iter().any(|it| it.is_due)
+    }
+
+    pub(super) fn is_full(&self) -> bool {
+        self.doubtful.len() > MAX_DOUBTFUL
     }
 }
 
@@ -81,7 +85,7 @@ impl Bus {
             .ending
             .or(progress.end.map(|state| Ending { state, at: now }));
         let is_period = matches!(job.work, Work::Replay { chosen: None, .. });
-        if is_period && phase.ending.is_none() && phase.doubtful.len() > MAX_DOUBTFUL {
+        if is_period && phase.ending.is_none() && phase.is_full() {
             (phase.doubtful, phase.second_reading) = (Vec::new(), Some(SecondReading::default()));
         }
         let is_over = phase.doubtful.is_empty() && phase.second_reading.is_none();

@@ -39,6 +39,8 @@ use crate::{FakeClock, SeededRandom};
 const EVENTS: usize = 10;
 /// Far more steps than any job here needs.
 const STEPS: usize = 2000;
+/// So many doubtful stories fit into a job's list.
+const LISTED_STORIES: u64 = 200;
 const LAG: Duration = Duration::from_secs(8);
 const NEWS: &str = "som.news";
 const SPORT: &str = "som.sport";
@@ -355,6 +357,7 @@ impl Director for Newsroom {
 /// - Unless each story that a job has touched ends with the newest snapshot that the filter passes, and is off air if
 ///   it was killed. A killed story may end with a blank takedown instead. After a whole redrive, that holds for every story.
 /// - Unless the preview of an undisturbed job, and its own total, count the messages that the queue receives.
+///   With many stories and an archive that lags, the preview may give a lower bound, if it says so.
 /// - If an undisturbed replay of a period delivers a snapshot that this does not need.
 pub async fn check(
     stores: EngineStores,
@@ -473,7 +476,10 @@ pub async fn check(
         assert_eq!(job.delivered(), received, "seed {seed}: {job:?}");
         // On AWS, a preview can count a rejected kill and its archiving where the job sends one blank takedown.
         let is_on_aws = newsroom.stores.capabilities.queue_url.is_some();
-        if !is_on_aws || blanked.is_empty() {
+        let may_depend_on_lag = newsroom.stores.capabilities.snapshots_lag && stories > LISTED_STORIES;
+        if may_depend_on_lag && !total.exact {
+            assert!(total.messages <= received, "seed {seed}: {total:?}, {job:?}");
+        } else if !is_on_aws || blanked.is_empty() {
             assert_eq!(
                 (total.messages, total.exact),
                 (received, true),
