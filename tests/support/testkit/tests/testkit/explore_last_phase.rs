@@ -41,6 +41,6 @@ fn the_same_with_more_stories_than_a_job_can_list() {
 #[test]
 fn the_same_with_that_many_stories_where_the_archive_lags() {
     // This redrive fills its list of stories while the archive is behind, which no preview can foresee.
-    let seeds = [18].into_iter().chain(0..by_length(3, 60, 2000));
+    let seeds = [18].into_iter().chain(0..by_length(4, 60, 2000));
     explore(lagging_engine, 500, seeds);
 }
