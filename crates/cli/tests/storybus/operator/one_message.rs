@@ -353,7 +353,12 @@ fn publish_gives_no_advice_that_loses_an_interrupted_kill() {
     let mut operator = bus.log_in(&bus.credentials, "operator");
     operator.post("/v1/testing/faults", &json!({"fault": "interrupt_publish"}));
     let mut producer = bus.log_in(&bus.credentials, "producer");
-    assert!(producer.try_post("/v1/jwt/messages", &kill, "").is_none());
+    // After a slow sync, the bus has no time left to publish, and asks for a retry.
+    wait_for("interruption", || {
+        let answer = producer.try_post("/v1/jwt/messages", &kill, "");
+        let refusal = answer.inspect(|answer| assert_eq!(answer.status, 503, "{answer:?}"));
+        refusal.is_none().then_some(())
+    });
     let said = wait_for("the end of the attempt", || {
         Some(publish(&version(2, "PLANNED"))).filter(|said| said.contains("takes the story down"))
     });
