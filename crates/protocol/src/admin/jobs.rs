@@ -312,7 +312,7 @@ pub struct ReplayPreview {
     /// The last messages that are not among the first.
     pub last: Vec<StoryMessage>,
     /// The stories whose last replayed snapshot is outdated, so that their newest one would follow. Absent if the bus cannot
-    /// name them all, because `total` is not exact.
+    /// name them all, because it has run out of time or messages.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub outdated_story_ids: Option<Vec<String>>,
 }

@@ -1,5 +1,6 @@
 //! Outdated snapshots among dead letters, and at the end of a replay.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -111,6 +112,30 @@ fn a_preview_names_the_stories_that_a_replay_leaves_outdated() {
             assert_eq!(preview.is_ok().json["outdated_story_ids"], outdated, "{members}");
         }
     }
+}
+
+/// They are more than a job can list.
+#[test]
+fn a_preview_names_hundreds_of_outdated_stories_where_the_archive_lags() {
+    let mut world = World::new();
+    world.act_like_aws(Duration::ZERO);
+    let (room, stories) = (world.room(), 0..300);
+    let publish = |number| {
+        for story in stories.clone() {
+            world.accept(&room, &snapshot_of(story, number));
+        }
+        world.clock.advance(Duration::from_secs(60));
+        world.time()
+    };
+    let members = json!({"from": world.time(), "to": publish(1)});
+    publish(2);
+    let preview = world.operate("POST", &room.operated("replay-previews"), Some(members));
+    let preview = &preview.is_ok().json;
+    assert_eq!(preview["total"], json!({"messages": 600, "exact": true}));
+    assert_eq!(
+        serde_json::from_value(preview["outdated_story_ids"].clone()).ok(),
+        Some(BTreeSet::from_iter(stories.map(|story| format!("story-{story}"))))
+    );
 }
 
 #[test]

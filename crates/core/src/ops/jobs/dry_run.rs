@@ -154,10 +154,11 @@ impl<'a> DryRun<'a> {
         }
     }
 
-    /// Takes all steps of a replay. Returns its total, and the stories whose newest snapshots follow.
-    pub(super) async fn replay(mut self) -> (DeliveryTotal, BTreeSet<[u8; 16]>) {
+    /// Takes all steps of a replay. Returns its total and, unless it was cut short, the stories whose newest
+    /// snapshots follow.
+    pub(super) async fn replay(mut self) -> (DeliveryTotal, Option<BTreeSet<[u8; 16]>>) {
         self.step_while(|_| true).await;
-        (self.total(), self.followed)
+        (self.total(), (!self.is_cut_short).then_some(self.followed))
     }
 
     /// Hands a redrive its next dead letters.

@@ -94,13 +94,14 @@ impl Bus {
 }
 
 impl QueueHandle<ViewQueue> {
-    /// The total of a replay that selects `count` messages, and the stories whose newest snapshots follow.
+    /// The total of a replay that selects `count` messages, and the stories whose newest snapshots follow,
+    /// if all are known.
     async fn replay_total(
         &self,
         work: &Work,
         count: usize,
         is_counted_whole: bool,
-    ) -> Result<(DeliveryTotal, BTreeSet<[u8; 16]>), Refusal> {
+    ) -> Result<(DeliveryTotal, Option<BTreeSet<[u8; 16]>>), Refusal> {
         let (mut total, mut followed) = Default::default();
         if is_counted_whole {
             let Principal { bus, actor, .. } = &self.caller;
@@ -173,11 +174,13 @@ impl QueueHandle<ViewQueue> {
         }
         let count = heads.len();
         let (total, followed) = self.replay_total(&work, count, complete).await?;
-        let ids = heads
-            .iter()
-            .filter_map(|head| Some((story_of(head)?, &head.about.story_id)));
-        let ids = BTreeMap::from_iter(ids.filter(|(story, _)| followed.contains(story)));
-        let outdated_story_ids = Option::from_iter(ids.into_values().cloned()).filter(|_| total.exact);
+        let outdated_story_ids = followed.and_then(|followed| {
+            let ids = heads
+                .iter()
+                .filter_map(|head| Some((story_of(head)?, &head.about.story_id)));
+            let ids = BTreeMap::from_iter(ids.filter(|(story, _)| followed.contains(story)));
+            Option::from_iter(ids.into_values().cloned())
+        });
         let mut last = heads.split_off(SHOWN.min(count));
         if !complete {
             last = archive

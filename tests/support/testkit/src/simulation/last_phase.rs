@@ -478,7 +478,11 @@ pub async fn check(
         let is_on_aws = newsroom.stores.capabilities.queue_url.is_some();
         let may_depend_on_lag = newsroom.stores.capabilities.snapshots_lag && stories > LISTED_STORIES;
         if may_depend_on_lag && !total.exact {
-            assert!(total.messages <= received, "seed {seed}: {total:?}, {job:?}");
+            let bounds = job.moved..=received;
+            assert!(
+                bounds.contains(&total.messages),
+                "seed {seed}: {total:?}, {job:?}"
+            );
         } else if !is_on_aws || blanked.is_empty() {
             assert_eq!(
                 (total.messages, total.exact),
