@@ -53,7 +53,7 @@ jobs:
         uses: actions/cache/restore@v5
         with:
           path: /var/cache/storybus-ci
-          key: ci-${{ strategy.job-index }}-${{ hashFiles('Cargo.lock', 'Cargo.toml') }}
+          key: ci-${{ strategy.job-index }}-${{ hashFiles('Cargo.lock', 'Cargo.toml', '.ci/cargo.toml') }}
       - run: echo "$STEPS" | xargs .ci/run debian_packages
       # Also after a failure, so that the run with the fix does not start cold.
       - if: ${{ !cancelled() && steps.cache.outputs.cache-hit != 'true' }}
