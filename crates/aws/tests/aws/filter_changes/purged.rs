@@ -41,6 +41,8 @@ impl Newsroom {
             if !self.step_jobs().await {
                 return;
             }
+            // A job's blank takedown goes through the archiver, and the job may wait for that.
+            self.archive_all(10).await;
             self.clock.advance(Duration::from_secs(10));
         }
         unreachable!("a job does not end");

@@ -12,13 +12,14 @@ use std::time::Duration;
 
 use storybus_core::domain::delivery::QueueKey;
 use storybus_core::domain::filter::Filter;
-use storybus_core::domain::record::{RecordKey, StoryKey, story_digest};
+use storybus_core::domain::record::{Record, RecordKey, RecordState, StoryKey, story_digest};
 use storybus_core::domain::time::Millis;
 use storybus_core::ops::Caller;
 use storybus_core::ops::admin::ConsumerMembers;
 use storybus_core::ops::jobs::{RedriveMembers, ReplayMembers};
 use storybus_core::ops::publish::PublishRequest;
 use storybus_core::ports::EngineStores;
+use storybus_core::ports::topic::DEDUPLICATION;
 use storybus_core::{Bus, Settings};
 use storybus_protocol::rights::{ControlQueue, EraseStory, Redeliver, RepairStory};
 
@@ -308,7 +309,13 @@ impl<A: AsyncFn()> Newsroom<A> {
                     .read(&key, None, self.clock.now())
                     .await
                     .unwrap();
-                if known.record.is_some() {
+                // The emulator's topic and archive follow the real time. That topic would drop a late retry
+                // which SNS delivers, and that archive would not find the first publication.
+                let is_late = |it: &Record| {
+                    it.state == RecordState::Recorded
+                        && it.first_attempt_at().plus(DEDUPLICATION) <= self.clock.now()
+                };
+                if known.record.is_some_and(|it| has_weeks || !is_late(&it)) {
                     self.log.push(format!("{number} is retried"));
                     self.send(&self.sent[number - 1], Plan::new()).await;
                 }
