@@ -18,7 +18,7 @@ import time
 import uuid
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "tools"))
-from devtools.servers import serving
+from devtools.servers import processor_seconds, serving
 
 ROUNDS = 3
 SNAPSHOTS_OF_A_STORY = 10
@@ -47,11 +47,6 @@ def files(folder: pathlib.Path, lines: list[str], batched: bool) -> list[str]:
     for n, text in enumerate(texts):
         (folder / f"{name}{n}").write_text(text)
     return [f"{name}{n}" for n in range(len(texts))]
-
-
-def processor_seconds(pid: int) -> float:
-    fields = pathlib.Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
-    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
 
 
 def publish(program: str, folder: pathlib.Path, pid: int, work: list[list[str]]) -> list[float]:

@@ -22,7 +22,7 @@ import uuid
 from typing import Any
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "tools"))
-from devtools.servers import serving
+from devtools.servers import processor_seconds, serving
 
 READS = 2000
 BATCH = 100
@@ -47,11 +47,6 @@ class Client:
         if answer.status >= 300:
             sys.exit(f"{method} {path}: {answer.status} {text!r}")
         return json.loads(text)
-
-
-def processor_seconds(pid: int) -> float:
-    threads = pathlib.Path(f"/proc/{pid}/task").glob("*/schedstat")
-    return sum(int(file.read_text().split()[0]) for file in threads) / 1e9
 
 
 def megabytes(pid: int) -> float:

@@ -17,16 +17,11 @@ from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "tools"))
 from devtools.mysql import MySqlServer, mysql
-from devtools.servers import serving
+from devtools.servers import processor_seconds, serving
 
 PROGRAM = Path(sys.argv[1]).resolve()
 ROWS = int(sys.argv[2]) if len(sys.argv) > 2 else 1_000_000
 STORIES, IDLE_SECONDS = 2_000, 60
-
-
-def processor_seconds(pid: int) -> float:
-    tasks = Path(f"/proc/{pid}/task").glob("*/schedstat")
-    return sum(int(it.read_text().split()[0]) for it in tasks) / 1e9
 
 
 def peak_mib(pid: int) -> float:

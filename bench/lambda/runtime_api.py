@@ -79,6 +79,11 @@ def peak_memory(proc: pathlib.Path) -> float:
     return int((proc / "status").read_text().partition("VmHWM:")[2].split()[0]) / 1024
 
 
+def processor_milliseconds(pid: int) -> float:
+    """The processor clock of a process. Unlike /proc, it counts threads that have ended."""
+    return time.clock_gettime((~pid << 3) | 2) * 1000
+
+
 def measure_instance(
     command: list[str], env: dict[str, str], events: list[Json]
 ) -> tuple[InstanceCost, list[Json]]:
@@ -92,8 +97,7 @@ def measure_instance(
         def milliseconds_until_idle() -> float:
             server.is_waiting.get(timeout=PATIENCE)
             time.sleep(0.002)  # The kernel counts the time when the function falls asleep.
-            threads = proc.glob("task/*/schedstat")
-            return sum(int(file.read_text().split()[0]) for file in threads) / 1e6
+            return processor_milliseconds(instance.pid)
 
         try:
             spent = [milliseconds_until_idle()]

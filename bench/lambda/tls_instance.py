@@ -10,7 +10,7 @@ import threading
 import time
 from collections.abc import Iterator
 
-from runtime_api import PATIENCE, Json, RuntimeApi, peak_memory
+from runtime_api import PATIENCE, Json, RuntimeApi, peak_memory, processor_milliseconds
 from tls_proxy import Step, TlsProxy
 
 # Mounts the files of the folder $0, says so, and waits for a line before it starts the function.
@@ -35,8 +35,7 @@ class Instance:
         self.counted = self.spent()
 
     def spent(self) -> float:
-        # The processor clock of the process. Unlike /proc, it counts threads that have ended.
-        return time.clock_gettime((~self.process.pid << 3) | 2) * 1000
+        return processor_milliseconds(self.process.pid)
 
     def memory(self) -> float:
         return peak_memory(pathlib.Path(f"/proc/{self.process.pid}"))

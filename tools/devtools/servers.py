@@ -12,6 +12,7 @@ import socket
 import subprocess
 import sys
 import tempfile
+import time
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 
@@ -22,6 +23,11 @@ sys.path.append(str(ROOT / "packaging/python"))
 from storybus import Json, _environment, _started  # noqa: E402
 
 remove_user_settings()
+
+
+def processor_seconds(pid: int) -> float:
+    """The processor time of a process on Linux, including its threads that have ended."""
+    return time.clock_gettime(~pid << 3 | 2)
 
 
 def free_port() -> int:
