@@ -114,15 +114,17 @@ fn jobs_leave_no_story_outdated() {
 
 #[test]
 fn a_takedown_arrives_or_is_reported() {
-    let schedule = |seed| {
-        run(async {
-            let clock = FakeClock::automatic();
-            let engine = SqliteFactory.engine(clock.clone()).await;
-            takedowns::check(engine.stores(), clock, true, seed, async || engine.settle().await).await
-        })
-    };
-    let met = Vec::from_iter((0..by_length(30, 1000, 10_000)).map(schedule));
-    assert!(met.iter().any(|it| it.blanks > 0) && met.iter().any(|it| it.reports > 0));
+    for schedule in [takedowns::Schedule::Events, takedowns::Schedule::UnsavedStep] {
+        let met = Vec::from_iter((0..by_length(30, 1000, 10_000)).map(|seed| {
+            run(async {
+                let clock = FakeClock::automatic();
+                let engine = SqliteFactory.engine(clock.clone()).await;
+                let settle = async || engine.settle().await;
+                takedowns::check(engine.stores(), clock, true, (schedule, seed), settle).await
+            })
+        }));
+        assert!(met.iter().any(|it| it.blanks > 0) && met.iter().any(|it| it.reports > 0));
+    }
 }
 
 /// A redrive of all, one of chosen messages, a replay.

@@ -281,22 +281,62 @@ fn the_late_archiving_of_a_spiked_draft_calls_no_operator() {
     assert_eq!(missing(&world, &room), []);
 }
 
+/// Records the kill of story 1, and does not publish it.
+fn interrupt_a_kill(world: &mut World, room: &Room) {
+    let mute = world.with(|ports| ports.topic = Arc::new(Mute));
+    let working = std::mem::replace(&mut world.api, mute);
+    let kill = snapshot(1, 2, "KILLED", SPORT);
+    assert_eq!(world.publish_as(room, &room.producer, &kill).status, 503);
+    world.api = working;
+}
+
 #[test]
 fn an_interrupted_kill_arrives_blank_after_its_window() {
     let (mut world, room) = sports_site();
-    let mute = world.with(|ports| ports.topic = Arc::new(Mute));
-    let working = std::mem::replace(&mut world.api, mute);
-    assert_eq!(
-        world
-            .publish_as(&room, &room.producer, &snapshot(1, 2, "KILLED", SPORT))
-            .status,
-        503
-    );
-    world.api = working;
+    interrupt_a_kill(&mut world, &room);
     assert_eq!(round(&world), 0);
     world.clock.advance(30 * SECOND);
     assert_eq!(round(&world), 1);
     assert_eq!(world.drain(&room)[0]["payload"]["headline"], "Withdrawn");
+}
+
+#[test]
+fn a_replay_of_the_latest_does_not_show_a_story_whose_kill_was_interrupted() {
+    let (mut world, mut room) = sports_site();
+    world.accept(&room, &snapshot(2, 1, "ACTIVE", SPORT));
+    interrupt_a_kill(&mut world, &room);
+    world.clock.advance(30 * SECOND);
+    round(&world);
+    world.drain(&room);
+    let latest = |room: &Room| {
+        world.clock.advance(SECOND);
+        world.job(room, "replays", json!({"latest": true}));
+        let payloads = world.drain(room).into_iter().map(|mut it| it["payload"].take());
+        Vec::from_iter(payloads.map(|it| json!([it["story_id"], it["story_type"]])))
+    };
+    let (live, killed) = (json!(["story-2", "ACTIVE"]), json!(["story-1", "KILLED"]));
+    assert_eq!(latest(&room), [live.clone(), killed]);
+    room.consumer = world.client(&room.of_tenant("consumers"), json!({"name": "new"}));
+    assert_eq!(latest(&room), [live]);
+}
+
+#[test]
+fn an_ordinary_replay_of_the_latest_that_is_cancelled_delivers_nothing() {
+    let (world, room) = sports_site();
+    for (story, end) in [(2, "KILLED"), (3, "ARCHIVED")] {
+        world.accept(&room, &snapshot(story, 1, "ACTIVE", SPORT));
+        world.accept(&room, &snapshot(story, 2, end, SPORT));
+    }
+    world.drain(&room);
+    round(&world);
+    let job = world.operate("POST", &room.operated("replays"), Some(json!({"latest": true})));
+    world.operate(
+        "DELETE",
+        &room.of_tenant(&format!("jobs/{}", job.text("/job_id"))),
+        None,
+    );
+    assert_eq!(world.work(&room, &job.json)["state"], "cancelled");
+    assert_eq!(world.drain(&room), [] as [Value; 0]);
 }
 
 #[test]

@@ -19,9 +19,8 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::progress::{Progress, STEP_BYTES, StepFailed, count, failed, from_archive};
-use super::touched::{Touched, story_of};
 use crate::bus::Bus;
-use crate::domain::archived::{Archived, Head};
+use crate::domain::archived::Archived;
 use crate::domain::blank_takedown::BlankTakedown;
 use crate::domain::connection::Connection;
 use crate::domain::job::{Doubtful, Ending, Job, LastPhase, SecondReading, Work};
@@ -54,7 +53,7 @@ impl LastPhase {
 
 impl Bus {
     /// The latest time of publication that may lie before this time of the job's clock.
-    pub(super) fn allowing_for_skew(&self, time: Millis) -> Millis {
+    pub(crate) fn allowing_for_skew(&self, time: Millis) -> Millis {
         match self.ports.capabilities.snapshots_lag {
             true => time.plus(SKEW),
             false => time,
@@ -92,21 +91,6 @@ impl Bus {
         progress.end = phase.ending.filter(|_| is_over).map(|ending| ending.state);
         progress.last_phase = Some(phase);
         Ok(())
-    }
-
-    /// A step that was not saved may have delivered these messages, or the first of them.
-    pub(super) async fn perhaps_delivered(&self, job: &Job, heads: &[Head]) -> Result<Touched, StepFailed> {
-        let stories = self.story_heads(&job.workspace, heads.iter().filter_map(story_of).collect());
-        let (newest, mut touched) = (
-            stories.await.map_err(failed("stories.heads"))?,
-            Touched::default(),
-        );
-        for head in heads {
-            if let Some(story) = story_of(head).filter(|story| newest.get(story) != Some(&head.message_id)) {
-                touched.unknown(story);
-            }
-        }
-        Ok(touched)
     }
 
     /// One step. `None`: the turn is over.

@@ -25,6 +25,7 @@ mod second_reading;
 mod self_service;
 mod step;
 mod touched;
+mod unsaved_try;
 
 use storybus_protocol::id::{ConnectionId, JobId, WorkspaceId};
 use storybus_protocol::rule;

@@ -4,7 +4,9 @@
 use futures::future::join_all;
 use storybus_protocol::id::MessageId;
 
+use super::latest::is_terminal;
 use super::progress::{Progress, StepFailed, failed};
+use super::unsaved_try::tries_may_differ;
 use crate::bus::Bus;
 use crate::domain::archived::Archived;
 use crate::domain::blank_takedown::BlankTakedown;
@@ -31,6 +33,10 @@ pub(super) struct Needed {
 impl Needed {
     fn has(&self, message: MessageId) -> bool {
         self.snapshots.iter().any(|it| it.head.message_id == message)
+    }
+
+    fn is_live(&self) -> bool {
+        self.snapshots.iter().any(|it| !is_terminal(it))
     }
 
     fn blank(blank: Option<BlankTakedown>) -> Option<Self> {
@@ -110,6 +116,19 @@ impl Bus {
         {
             return Ok(needed);
         }
+        // An erasure chose its recipients at its start, so the job waits for its kill.
+        if let Some(named) = named
+            .as_ref()
+            .filter(|it| it.story.state.is_erased() && job.is_saved())
+        {
+            needed.is_undecided = !needed.has(named.story.head) && self.is_being_erased(&key).await?;
+        }
+        // What is live in the store stays off air, unless the takedown may still fail.
+        if let Some(story) = story.as_ref().filter(|_| needed.is_live())
+            && self.publication_for(job, story).await? != Publication::Undecided
+        {
+            needed.snapshots.clear();
+        }
         // The round's jobs deliver nothing but takedowns, unless they have outdated a story themselves.
         let is_only_for_takedown = job.is_for_takedowns() && doubtful.delivered.is_none();
         if is_only_for_takedown && !story.as_ref().is_some_and(|it| needed.has(it.message_id)) {
@@ -148,24 +167,31 @@ impl Bus {
             .filter(|it| it.is_about(story.message_id));
         let lacking = progress.and_then(|mut it| it.lacking.remove(&consumer.id));
         let is_ordered = matches!(&lacking, Some(it) if matches!(it.stage, Stage::NeedsBlank { .. }));
+        let may_have_shown = match doubtful.delivered {
+            Some(delivered) => delivered != story.message_id,
+            None => job.last_phase.has_turn() && tries_may_differ(job, consumer),
+        };
         if !is_ordered {
             if story.state().takedown().is_none() {
                 return Ok(None);
             }
             let publication = self.publication_for(job, story).await?;
             // The last stored snapshot can outlast the evidence that its takedown was never published.
-            let has_outlasted =
-                self.is_past_retention(story) && doubtful.delivered.is_some_and(|it| it != story.message_id);
-            let can_get_it =
-                !has_outlasted && (story.passes(consumer) || story.was_routed_to(consumer, publication));
+            let has_outlasted = self.is_past_retention(story) && may_have_shown;
+            // An inbox that has had the archiving skips the takedown.
+            let may_be_hidden = story.is_archived() && may_have_shown && doubtful.delivered.is_none();
+            let can_get_it = !has_outlasted
+                && ((story.passes(consumer) && !may_be_hidden) || story.was_routed_to(consumer, publication));
             // The round follows a takedown that is undecided, and its delivery comes after this one.
             if publication == Publication::Undecided || (can_get_it && publication != Publication::Never) {
                 return Ok(None);
             }
         }
         // A replay of the latest must not tell a new consumer of the stories that were killed before its time.
-        let has_no_part =
-            matches!(job.work, Work::Latest(_)) && doubtful.delivered.is_none() && lacking.is_none();
+        let has_no_part = matches!(job.work, Work::Latest(_))
+            && doubtful.delivered.is_none()
+            && !may_have_shown
+            && lacking.is_none();
         let until = match has_no_part {
             true => story.at(),
             false => self.ports.clock.now(),

@@ -8,6 +8,7 @@ use storybus_protocol::id::MessageId;
 use super::last_phase::AT_ONCE;
 use super::progress::{Progress, STEP_BYTES, StepFailed, count, failed, from_dead_letter, mark};
 use super::touched::Touched;
+use super::unsaved_try::has_changed_filter;
 use crate::bus::Bus;
 use crate::domain::archived::Position;
 use crate::domain::connection::Connection;
@@ -105,6 +106,13 @@ impl Bus {
                 ..
             }
         ) {
+            // A try that was not saved may have needed other letters under the former filter.
+            if has_changed_filter(job, consumer) {
+                let stories = taken.iter().filter_map(DeadLetter::story).collect();
+                for story in self.taken_down_among(job, stories).await? {
+                    touched.unknown(story.key.digest);
+                }
+            }
             // They stay taken until the job ends and releases them.
             let skipped = self.skip_replaced(job, consumer, &mut taken).await;
             for story in skipped.map_err(failed("stories.get"))? {

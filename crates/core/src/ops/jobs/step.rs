@@ -3,7 +3,7 @@
 //! **A crash at any point skips nothing and counts nothing twice.** A step delivers first and saves
 //! the progress afterwards. If it ends in between, the next step delivers the same messages again.
 //! The queue takes each once, because it knows the job and the position, and then they are counted.
-//! If the consumer's filter has changed meanwhile, the step also looks at what the former one passed.
+//! A cancellation or a new filter [makes the two tries differ](super::unsaved_try).
 //!
 //! **A dead letter is removed only when it has arrived.** The saved progress lists the delivered
 //! letters, and the next step begins by removing them. Until then they belong to the job, so that
@@ -21,22 +21,17 @@
 //! **No story stays outdated.** However a job ends, [its last phase](super::last_phase) comes first.
 //! If the filter changes between two tries of a step, that holds only for stories that are taken down.
 
-use std::collections::BTreeSet;
-
 use storybus_protocol::id::JobId;
 
 use super::MAX_ATTEMPTS;
 use super::progress::{Progress, STEP_BYTES, StepFailed, Stepped, count, failed, from_archive};
 use super::redrive_step::Redrive;
-use super::touched::{Touched, story_of};
 use crate::bus::Bus;
 use crate::domain::archived::{Archived, Selection, TimeRange};
-use crate::domain::connection::{Connection, Consumer, Role};
+use crate::domain::connection::{Connection, Role};
 use crate::domain::delivery::QueueKey;
 use crate::domain::filter::Filter;
 use crate::domain::job::{ChosenMessages, Job, JobState, Work};
-use crate::domain::record::StoryKey;
-use crate::ops::takedowns::TakenDown;
 use crate::ports::archive::PartLimits;
 use crate::ports::ledger::Written;
 use crate::ports::queue_control::MAX_REDELIVERIES;
@@ -45,7 +40,7 @@ use crate::ports::queue_control::MAX_REDELIVERIES;
 const STEP_SCANNED: usize = 10_000;
 
 /// A replay's period, and its messages if they were chosen by their ids.
-type ReplaySource<'a> = (TimeRange, Option<&'a ChosenMessages>);
+pub(super) type ReplaySource<'a> = (TimeRange, Option<&'a ChosenMessages>);
 
 impl Bus {
     /// Takes the next step of a job: at most 100 messages or about 4 MiB.
@@ -133,7 +128,7 @@ impl Bus {
                 };
                 self.redrive(job, (&queue, consumer), redrive).await
             }
-            Work::Latest(latest) => self.replay_latest(job, (consumer, &role.filter), latest).await,
+            Work::Latest(latest) => self.replay_latest(job, (consumer, role), latest).await,
             Work::Erasure(_) => Ok(None),
             Work::Replay { from, to, chosen, .. } => {
                 let source = (TimeRange { from: *from, to: *to }, chosen.as_ref());
@@ -149,7 +144,7 @@ impl Bus {
     }
 
     /// The next messages of a replay that pass this filter.
-    async fn next_of_replay(
+    pub(super) async fn next_of_replay(
         &self,
         job: &Job,
         (range, chosen): ReplaySource<'_>,
@@ -159,42 +154,6 @@ impl Bus {
         match chosen {
             Some(chosen) => self.next_chosen(job, chosen, &selection).await,
             None => self.next_of_period(job, range, &selection).await,
-        }
-    }
-
-    /// A try of this step that was not saved may have run before the consumer's filter changed. Returns the
-    /// stories that it may have brought back after their takedown. Live stories are left alone: the newest snapshot
-    /// that the new filter passes may be an old one, or one that was purged.
-    async fn under_former_filters(
-        &self,
-        job: &Job,
-        source: ReplaySource<'_>,
-        role: &Consumer,
-        messages: &[Archived],
-    ) -> Result<Touched, StepFailed> {
-        let mut heads = Vec::new();
-        for former in role.former_filters.iter().filter(|it| it.until > job.created_at) {
-            let former = former.widest().cloned().unwrap_or_default();
-            let (_, earlier) = self.next_of_replay(job, source, &former).await?;
-            let differs = |it: &&Archived| {
-                former.matches(&it.head.attributes) != role.filter.matches(&it.head.attributes)
-            };
-            let differing = earlier.iter().chain(messages).filter(differs);
-            let mut stories = BTreeSet::new();
-            for digest in BTreeSet::from_iter(differing.filter_map(|it| story_of(&it.head))) {
-                let key = StoryKey {
-                    workspace: job.workspace.clone(),
-                    digest,
-                };
-                let story = TakenDown::read(&*self.ports.stories, &key).await;
-                stories.extend(story.map_err(failed("stories.get"))?.map(|_| digest));
-            }
-            let earlier = earlier.into_iter().map(|it| it.head);
-            heads.extend(earlier.filter(|head| story_of(head).is_some_and(|it| stories.contains(&it))));
-        }
-        match heads.is_empty() {
-            true => Ok(Touched::default()),
-            false => self.perhaps_delivered(job, &heads).await,
         }
     }
 

@@ -36,6 +36,7 @@ struct Delivered {
 
 /// One step of a job, as far as it concerns takedowns.
 struct Step<'a> {
+    bus: &'a Bus,
     job: &'a Job,
     consumer: &'a Connection,
     mark: &'a str,
@@ -43,9 +44,13 @@ struct Step<'a> {
 }
 
 impl Step<'_> {
-    /// Whether it walks through the last snapshots. That brings no story back.
-    fn is_walk(&self) -> bool {
-        matches!(self.job.work, Work::Latest(_)) && !self.job.last_phase.has_turn()
+    /// Whether it walks through the last snapshots, and so has not brought the story back. Where those lag, a try
+    /// that was not saved may have delivered the story behind a takedown that is newer than the job.
+    fn is_harmless_walk(&self, story: &TakenDown) -> bool {
+        let (bus, job) = (self.bus, self.job);
+        let may_race =
+            bus.ports.capabilities.snapshots_lag && bus.allowing_for_skew(story.at()) >= job.created_at;
+        matches!(job.work, Work::Latest(_)) && !job.last_phase.has_turn() && !may_race
     }
 
     fn needs_blank(&self) -> Stage {
@@ -70,7 +75,7 @@ impl Step<'_> {
         };
         let is_redrive = matches!(self.job.work, Work::Redrive { .. }) && !self.job.last_phase.has_turn();
         Some(match stage {
-            None if self.is_walk() => return None,
+            None if self.is_harmless_walk(story) => return None,
             None => Stage::Queued(vec![delivery]),
             Some(_) if story.is_newest(message_id) => Stage::Queued(vec![delivery]),
             // Behind the archiving it cannot replace the delivery that an inbox needs.
@@ -147,6 +152,7 @@ impl Bus {
         };
         let now = self.ports.clock.now();
         let step = Step {
+            bus: self,
             job,
             consumer,
             mark,

@@ -5,6 +5,7 @@
 //! what the producer has sent, and what each consumer has acknowledged.
 
 mod screen;
+mod unsaved_step;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -39,6 +40,15 @@ const STRANGER: &str = "c-weather";
 const LONG_WAIT: Duration = Duration::from_mins(16);
 /// Longer than a queue keeps a message.
 const WEEKS: Duration = Duration::from_hours(15 * 24);
+
+/// What a schedule consists of.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Schedule {
+    /// Events, each drawn by itself.
+    Events,
+    /// Fewer events, and then a job whose step is not saved, with a change before its next try.
+    UnsavedStep,
+}
 
 /// What the schedules have met, so that a test can tell that they were worth running.
 #[derive(Debug, Clone, Copy, Default)]
@@ -200,6 +210,19 @@ impl<A: AsyncFn()> Newsroom<A> {
         !unfinished.is_empty()
     }
 
+    async fn change_filter(&mut self, consumer: &str) {
+        let members = ConsumerMembers {
+            topic_prefixes: Some(self.drawn_prefixes()),
+            ..ConsumerMembers::default()
+        };
+        let host = self.plain_bus().as_host();
+        let control = host.queue("w1", consumer, ControlQueue).await.unwrap();
+        if control.consumer_update(&members).await.is_ok() {
+            let filter = members.topic_prefixes;
+            self.log.push(format!("{consumer} has the filter {filter:?}"));
+        }
+    }
+
     /// An operator's action on a queue. The bus may refuse it.
     async fn operate(&mut self, consumer: &str) {
         let host = self.plain_bus().as_host();
@@ -216,14 +239,7 @@ impl<A: AsyncFn()> Newsroom<A> {
                 let deleted = control.dead_letter_delete(&all, None).await.unwrap();
                 Ok(format!("a deletion of {}", deleted.deleted))
             }
-            2 => {
-                let members = ConsumerMembers {
-                    topic_prefixes: Some(self.drawn_prefixes()),
-                    ..ConsumerMembers::default()
-                };
-                let updated = control.consumer_update(&members).await;
-                updated.map(|_| format!("the filter {:?}", members.topic_prefixes))
-            }
+            2 => return self.change_filter(consumer).await,
             3 | 4 => (jobs.redrive_start(&RedriveMembers::default()).await).map(|_| "a redrive".to_owned()),
             5 => {
                 replay.latest = Some(true);
@@ -391,7 +407,7 @@ pub async fn check(
     stores: EngineStores,
     clock: FakeClock,
     has_weeks: bool,
-    seed: u64,
+    (schedule, seed): (Schedule, u64),
     archive: impl AsyncFn(),
 ) -> Met {
     let now = clock.now();
@@ -409,7 +425,7 @@ pub async fn check(
         screens: BTreeMap::new(),
         truths: BTreeMap::new(),
         sent: Vec::new(),
-        log: vec![format!("seed {seed}:")],
+        log: vec![format!("{schedule:?}, seed {seed}:")],
         clock,
         stores,
         archive,
@@ -419,8 +435,13 @@ pub async fn check(
         let prefixes = room.drawn_prefixes();
         room.add_consumer(id, prefixes).await;
     }
-    for _ in 0..EVENTS {
-        room.event(has_weeks).await;
+    match schedule {
+        Schedule::Events => {
+            for _ in 0..EVENTS {
+                room.event(has_weeks).await;
+            }
+        }
+        Schedule::UnsavedStep => room.around_an_unsaved_step(has_weeks).await,
     }
 
     let all = Vec::from_iter(room.screens.keys().cloned());
