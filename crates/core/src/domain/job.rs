@@ -332,7 +332,9 @@ impl Job {
     /// Whether the round of takedowns has started it. It has no walk, and delivers only takedowns.
     #[must_use]
     pub fn is_for_takedowns(&self) -> bool {
-        self.created_by == BUS_ACTOR && matches!(self.work, Work::Latest(_))
+        let has_no_walk =
+            matches!(&self.work, Work::Latest(it) if it.walk == Walk::Over && self.scanned == 0);
+        self.created_by == BUS_ACTOR && has_no_walk
     }
 
     /// Whether it is a stored job, and not the dry run of a preview.

@@ -108,6 +108,13 @@ impl Bus {
                 .needed(),
             ..Needed::default()
         };
+        // What is live in the store stays off air, unless the takedown may still fail. This is decided before the
+        // blank takedown, which takes its place.
+        if let Some(story) = story.as_ref().filter(|_| needed.is_live())
+            && self.publication_for(job, story).await? != Publication::Undecided
+        {
+            needed.snapshots.clear();
+        }
         // An engine may still store a takedown that has expired, and its text should be gone.
         let is_replaceable =
             |it: &&TakenDown| it.is_archived() || !needed.has(it.message_id) || self.is_past_retention(it);
@@ -122,12 +129,6 @@ impl Bus {
             .filter(|it| it.story.state.is_erased() && job.is_saved())
         {
             needed.is_undecided = !needed.has(named.story.head) && self.is_being_erased(&key).await?;
-        }
-        // What is live in the store stays off air, unless the takedown may still fail.
-        if let Some(story) = story.as_ref().filter(|_| needed.is_live())
-            && self.publication_for(job, story).await? != Publication::Undecided
-        {
-            needed.snapshots.clear();
         }
         // The round's jobs deliver nothing but takedowns, unless they have outdated a story themselves.
         let is_only_for_takedown = job.is_for_takedowns() && doubtful.delivered.is_none();

@@ -30,7 +30,9 @@ fn a_consumer_ends_with_the_newest_snapshots() {
 
 #[test]
 fn the_same_where_the_archive_lags() {
-    explore(lagging_engine, 3, 0..by_length(300, 10_000, 300_000));
+    // This replay of the latest is cancelled after a step that was not saved.
+    let seeds = [717].into_iter().chain(0..by_length(300, 10_000, 300_000));
+    explore(lagging_engine, 3, seeds);
 }
 
 #[test]
