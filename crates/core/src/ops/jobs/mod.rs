@@ -34,7 +34,7 @@ use super::admin::Actor;
 use super::refused_by_store;
 use crate::bus::Bus;
 use crate::domain::delivery::QueueKey;
-use crate::domain::job::{Doubtful, Ending, Job, JobState, LastPhase, Latest, Walk, Work};
+use crate::domain::job::{Doubtful, Ending, Erasure, Job, JobState, LastPhase, Latest, Walk, Work};
 use crate::domain::record::{StoryKey, story_digest};
 use crate::domain::refusal::{Refusal, RefusalKind};
 use crate::domain::time::Millis;
@@ -140,13 +140,18 @@ impl Bus {
 
     /// Whether an erasure of this story is unfinished.
     pub(crate) async fn is_being_erased(&self, story: &StoryKey) -> Result<bool, StoreError> {
+        Ok(self.unfinished_erasure(story).await?.is_some())
+    }
+
+    async fn unfinished_erasure(&self, story: &StoryKey) -> Result<Option<Erasure>, StoreError> {
         for id in self.ports.jobs.unfinished(Some(&story.workspace)).await? {
-            let work = self.ports.jobs.get(&id).await?.map(|job| job.work);
-            if matches!(work, Some(Work::Erasure(of)) if story_digest(&of.story_id) == story.digest) {
-                return Ok(true);
+            if let Some(Work::Erasure(erasure)) = self.ports.jobs.get(&id).await?.map(|job| job.work)
+                && story_digest(&erasure.story_id) == story.digest
+            {
+                return Ok(Some(erasure));
             }
         }
-        Ok(false)
+        Ok(None)
     }
 
     /// Makes a replay of the latest that has only its last phase, in which these stories are due.

@@ -123,12 +123,16 @@ impl Bus {
         {
             return Ok(needed);
         }
-        // An erasure chose its recipients at its start, so the job waits for its kill.
-        if let Some(named) = named
+        // An erasure chooses its recipients at its start. For any other consumer, the job waits for its kill.
+        let erased = named
             .as_ref()
-            .filter(|it| it.story.state.is_erased() && job.is_saved())
+            .filter(|it| it.story.state.is_erased() && job.is_saved());
+        if erased.is_some_and(|it| !needed.has(it.story.head))
+            && let Some(erasure) = self.unfinished_erasure(&key).await?
         {
-            needed.is_undecided = !needed.has(named.story.head) && self.is_being_erased(&key).await?;
+            needed.snapshots.clear();
+            needed.is_undecided =
+                !(erasure.recipients.iter().chain(&erasure.told)).any(|id| *id == consumer.id);
         }
         // The round's jobs deliver nothing but takedowns, unless they have outdated a story themselves.
         let is_only_for_takedown = job.is_for_takedowns() && doubtful.delivered.is_none();
