@@ -26,6 +26,8 @@ use storybus_protocol::id::JobId;
 use super::MAX_ATTEMPTS;
 use super::progress::{Progress, STEP_BYTES, StepFailed, Stepped, count, failed, from_archive};
 use super::redrive_step::Redrive;
+use super::touched::Touched;
+use super::unsaved_try::filters_during;
 use crate::bus::Bus;
 use crate::domain::archived::{Archived, Selection, TimeRange};
 use crate::domain::connection::{Connection, Role};
@@ -40,7 +42,7 @@ use crate::ports::queue_control::MAX_REDELIVERIES;
 const STEP_SCANNED: usize = 10_000;
 
 /// A replay's period, and its messages if they were chosen by their ids.
-pub(super) type ReplaySource<'a> = (TimeRange, Option<&'a ChosenMessages>);
+type ReplaySource<'a> = (TimeRange, Option<&'a ChosenMessages>);
 
 impl Bus {
     /// Takes the next step of a job: at most 100 messages or about 4 MiB.
@@ -133,7 +135,14 @@ impl Bus {
             Work::Replay { from, to, chosen, .. } => {
                 let source = (TimeRange { from: *from, to: *to }, chosen.as_ref());
                 let (progress, messages) = self.next_of_replay(job, source, &role.filter).await?;
-                let unsure = self.under_former_filters(job, source, role, &messages).await?;
+                let mut unsure = Touched::default();
+                for former in filters_during(job, role) {
+                    let former = former.widest().cloned().unwrap_or_default();
+                    let (_, earlier) = self.next_of_replay(job, source, &former).await?;
+                    let listed =
+                        self.under_former_filter(job, (&former, &earlier), (&role.filter, &messages));
+                    unsure.0.extend(listed.await?.0);
+                }
                 let mut progress = self.replay(job, progress, messages).await?;
                 if let Some(progress) = &mut progress {
                     progress.touched.0.extend(unsure.0);
@@ -144,7 +153,7 @@ impl Bus {
     }
 
     /// The next messages of a replay that pass this filter.
-    pub(super) async fn next_of_replay(
+    async fn next_of_replay(
         &self,
         job: &Job,
         (range, chosen): ReplaySource<'_>,

@@ -9,11 +9,11 @@ use std::collections::BTreeSet;
 use futures::future::try_join_all;
 
 use super::progress::{StepFailed, failed};
-use super::step::ReplaySource;
 use super::touched::{Touched, story_of};
 use crate::bus::Bus;
 use crate::domain::archived::{Archived, Head};
 use crate::domain::connection::{Connection, Consumer, FormerFilter, Role};
+use crate::domain::filter::Filter;
 use crate::domain::job::Job;
 use crate::domain::record::StoryKey;
 use crate::ops::story::READS_AT_ONCE;
@@ -29,7 +29,8 @@ pub(super) fn has_changed_filter(job: &Job, consumer: &Connection) -> bool {
     matches!(&consumer.role, Role::Consumer(role) if filters_during(job, role).next().is_some())
 }
 
-fn filters_during<'a>(job: &'a Job, role: &'a Consumer) -> impl Iterator<Item = &'a FormerFilter> {
+/// The filters that the consumer has given up since the job began.
+pub(super) fn filters_during<'a>(job: &'a Job, role: &'a Consumer) -> impl Iterator<Item = &'a FormerFilter> {
     role.former_filters.iter().filter(|it| it.until > job.created_at)
 }
 
@@ -72,45 +73,29 @@ impl Bus {
         Ok(touched)
     }
 
-    /// For a replay's step that delivers `messages`. Live stories are left alone: the newest snapshot that the new
-    /// filter passes may be an old one, or one that was purged.
-    pub(super) async fn under_former_filters(
+    /// For a replay's step that selects `messages`, where a try under a former filter would have selected `earlier`.
+    /// Live stories are left alone: the newest snapshot that the new filter passes may be an old one, or one that
+    /// was purged.
+    pub(super) async fn under_former_filter(
         &self,
         job: &Job,
-        source: ReplaySource<'_>,
-        role: &Consumer,
-        messages: &[Archived],
+        (former, earlier): (&Filter, &[Archived]),
+        (filter, messages): (&Filter, &[Archived]),
     ) -> Result<Touched, StepFailed> {
-        let (mut heads, mut archived) = (Vec::new(), Vec::new());
-        for former in filters_during(job, role) {
-            let former = former.widest().cloned().unwrap_or_default();
-            let (_, earlier) = self.next_of_replay(job, source, &former).await?;
-            let differs = |it: &&Archived| {
-                former.matches(&it.head.attributes) != role.filter.matches(&it.head.attributes)
-            };
-            // A cancelled step delivers nothing, so every message differs.
-            let differing = earlier
-                .iter()
-                .chain(messages)
-                .filter(|it| job.cancel_requested || differs(it));
-            let stories = differing.filter_map(|it| story_of(&it.head)).collect();
-            let stories = self.taken_down_among(job, stories).await?;
-            // The queue skips what lies before that try's end, so the archiving may arrive without the takedown.
-            archived.extend(
-                stories
-                    .iter()
-                    .filter(|it| it.is_archived())
-                    .map(|it| it.key.digest),
-            );
-            let stories = BTreeSet::from_iter(stories.iter().map(|it| it.key.digest));
-            let earlier = earlier.into_iter().map(|it| it.head);
-            heads.extend(earlier.filter(|head| story_of(head).is_some_and(|it| stories.contains(&it))));
-        }
-        let mut touched = match heads.is_empty() {
-            true => Touched::default(),
-            false => self.perhaps_delivered(job, &heads).await?,
+        // A cancelled step delivers nothing, so every message differs.
+        let differs = |it: &&Archived| {
+            job.cancel_requested || former.matches(&it.head.attributes) != filter.matches(&it.head.attributes)
         };
-        archived.into_iter().for_each(|story| touched.unknown(story));
+        let differing = earlier.iter().chain(messages).filter(differs);
+        let stories = differing.filter_map(|it| story_of(&it.head)).collect();
+        let stories = self.taken_down_among(job, stories).await?;
+        let is_taken_down = |head: &&Head| stories.iter().any(|it| story_of(head) == Some(it.key.digest));
+        let heads = Vec::from_iter(earlier.iter().map(|it| &it.head).filter(is_taken_down).cloned());
+        let mut touched = self.perhaps_delivered(job, &heads).await?;
+        // The queue skips what lies before that try's end, so the archiving may arrive without the takedown.
+        for story in stories.iter().filter(|it| it.is_archived()) {
+            touched.unknown(story.key.digest);
+        }
         Ok(touched)
     }
 }
